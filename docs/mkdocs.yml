@@ -69,6 +69,7 @@ nav:
           - how-to/scale.md
           - how-to/change-configuration.md
           - how-to/upgrade-etcd.md
+          - how-to/downgrade-etcd.md
           - how-to/etcd-image.md
           - how-to/expand-storage.md
           - how-to/node-maintenance.md

@@ -233,6 +233,36 @@ def restart(
 
 
 @command
+def downgrade(
+    ctx: Context,
+    name: Name,
+    version: Annotated[
+        str | None, Option("--to", metavar="VERSION", help="A release of the previous minor version, such as 3.6.16.")
+    ] = None,
+    cancel: Annotated[bool, Option("--cancel", help="Return to the version from before the downgrade.")] = False,
+    image: Annotated[str | None, Option(help="New spec.image.repository. Required if it has a tag or digest.")] = None,
+    yes: Yes = False,
+    wait: Wait = False,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Downgrade etcd by one minor version.
+
+    Take a backup first. With --wait, spec.allowDowngradeTo is removed when the downgrade is complete.
+    """
+    from kubectl_etcd.commands.downgrade import cancel_downgrade, start_downgrade
+
+    if bool(version) == cancel:
+        raise BadParameter("Specify exactly one of --to and --cancel.")
+    options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
+    if version:
+        start_downgrade(ctx.obj, name, options, version=version, image=image)
+    else:
+        cancel_downgrade(ctx.obj, name, options, image=image)
+
+
+@command
 def rotate_ca(
     ctx: Context,
     name: Name,

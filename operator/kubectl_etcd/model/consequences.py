@@ -77,6 +77,16 @@ def of_forced_rotation(rotation: ClientCARotation) -> list[str]:
     ]
 
 
+def of_downgrade(cluster: EtcdCluster, version: str) -> list[str]:
+    lines = [
+        f"The members restart one at a time with etcd {version}.",
+        f"Backups from a newer minor version cannot be restored into {version}. Take a new backup afterward.",
+    ]
+    if cluster.spec.members == 1:
+        lines.append(SINGLE_MEMBER_OUTAGE)
+    return lines
+
+
 def of_rotation(cluster: EtcdCluster, side: Side) -> list[str]:
     lines = [f"The {side} CA and all certificates that it issued are replaced.", "Each member restarts twice."]
     if issuer := (cluster.spec.tls.client if side == "client" else cluster.spec.tls.peer).issuer_ref:

@@ -71,6 +71,15 @@ def restart_progress(
     return until_ready(cluster, has_taken_effect=len(restarted) == cluster.spec.members)
 
 
+def version_progress(version: str, cluster: EtcdCluster) -> Progress:
+    if cluster.spec.version != version:
+        raise OperationError("Another client has changed spec.version. Check whether a GitOps tool manages the field.")
+    for reason in (Reason.DOWNGRADE_REJECTED, Reason.INVALID_SPEC, Reason.ROLLOUT_REVERTED, Reason.VERSION_MISMATCH):
+        if message := _progressing_message(cluster, reason):
+            raise OperationError(f"The operator cannot change the version: {message}")
+    return until_ready(cluster)
+
+
 def rotation_progress(before: EtcdCluster, side: Side, cluster: EtcdCluster) -> Progress:
     is_replaced = _issue_time(cluster, side) not in (None, _issue_time(before, side))
     return until_ready(cluster, has_taken_effect=is_replaced)

@@ -227,7 +227,7 @@ def test_unsupported_version_change_is_not_applied(
     if (running, wanted) == ("3.5.35", "3.7.3"):  # the API server sees one edit at a time
         etcd.apply(members=1, version="3.6.16", paused=True)
     etcd.apply(members=1, version=wanted)
-    etcd.wait_condition("UpgradeRejected", why)
+    etcd.wait_condition("UpgradeRejected" if wanted > running else "DowngradeRejected", why)
     assert etcd.condition("Progressing")["status"] == "False"
     assert any("spec.version" in line for line in etcd.status()["pendingChanges"])
     uid = etcd.kill("a-0", grace=0)

@@ -1,12 +1,13 @@
 """State derived from the committed log: the cluster version, alarms, authentication and space in use.
 
-The relevant entries are `version <major.minor>`, `alarm <kind> <member>`,
+The relevant entries are `version <major.minor>`, `downgrade <major.minor>`, `downgrade off`, `alarm <kind> <member>`,
 `disarm <kind> <member>`, `auth enable`, `auth disable`, `fill <bytes>`, and `compact`, which frees those bytes.
 """
 
 from dataclasses import dataclass, replace
 
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
+from etcd_operator.core.etcd.options import minor_number
 
 
 @dataclass(frozen=True)
@@ -15,11 +16,13 @@ class Applied:
 
     Attributes:
         version: The cluster version, or (0, 0) until the members agree on one.
+        downgrade: The target of the enabled downgrade, if any.
         in_use: Bytes used by keys, excluding a small overhead per entry.
         reported_in_use: `in_use` as the member reports it. A compaction shows only after the next commit.
     """
 
     version: tuple[int, int] = (0, 0)
+    downgrade: tuple[int, int] | None = None
     alarms: frozenset[Alarm] = frozenset()
     in_use: int = 0
     reported_in_use: int = 0
@@ -33,8 +36,9 @@ class Applied:
         state = self if self.reported_in_use == self.in_use else replace(self, reported_in_use=self.in_use)
         match operation:
             case "version":
-                major, minor = words[0].split(".")
-                return replace(state, version=(int(major), int(minor)))
+                return replace(state, version=minor_number(words[0]))
+            case "downgrade":
+                return replace(state, downgrade=None if words == ["off"] else minor_number(words[0]))
             case "alarm":
                 return replace(state, alarms=state.alarms | {_alarm(words)})
             case "disarm":

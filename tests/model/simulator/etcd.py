@@ -30,6 +30,8 @@ BOOTSTRAPPED = DISCOVERY % "member %s has already been bootstrapped"
 MEMBER_LIST = DISCOVERY % "error validating peerURLs {ClusterID:%x Members:[%s] RemovedMemberIDs:[]}: %s"
 CORRUPT = '{"level":"fatal","msg":"failed to open database","error":"invalid database"}'
 NO_FILE = '{"level":"warn","msg":"failed to verify flags","error":"open /etc/etcd/%s.yaml: no such file or directory"}'
+#: etcd looks for a completed downgrade only every 5 s, which leaves the operator time for several writes.
+DOWNGRADE_CHECK_STEPS = 20
 
 
 class EtcdExitedError(Exception):
@@ -145,6 +147,8 @@ class Process:
     lagging: bool = False
     #: On a leader, the last known log length of every member, including disconnected ones.
     matches: dict[int, int] = field(default_factory=dict)
+    #: On a leader, the number of steps for which the enabled downgrade has been complete.
+    downgraded_steps: int = 0
 
 
 class Etcd:
@@ -160,6 +164,8 @@ class Etcd:
         #: The commit history by cluster ID, and all safety violations.
         self.history: dict[int, History] = {}
         self.problems: list[str] = []
+        #: The pods that could not open their data because of their etcd version.
+        self.version_failures: list[str] = []
         #: The initial entries of restored clusters by cluster ID, and the IDs of all clusters that have run.
         self.restored: dict[int, tuple[str, ...]] = {}
         self.started_clusters: set[int] = set()
@@ -196,6 +202,7 @@ class Etcd:
             raise EtcdExitedError(CORRUPT)
         replayed = (entry for _, entry in data.log[data.snapshot :])
         if error_message := version_start_error(version, data.applied.version, data.storage, replayed):
+            self.version_failures.append(pod)
             raise EtcdExitedError(error_message)
         if file.get("force-new-cluster"):
             self._force(data)
@@ -277,7 +284,8 @@ class Etcd:
                 raise EtcdExitedError(
                     MEMBER_LIST % (cluster, member_urls, "PeerURLs: no match found for existing member")
                 )
-            if error_message := version_join_error(version, peer.data.applied.version):
+            applied = peer.data.applied
+            if error_message := version_join_error(version, applied.version, is_downgrading=bool(applied.downgrade)):
                 raise EtcdExitedError(error_message)
             return Data(cluster_id=cluster, member_id=own.id, membership=membership, joined=True)
         raise EtcdExitedError(BOOTSTRAP_GUARD_ERROR)
@@ -329,12 +337,17 @@ class Etcd:
         )
 
     def _agree_on_version(self, leader: Process) -> None:
-        """Raise the cluster version once all members run a newer one (decideClusterVersion)."""
-        running, members = self.followers(leader), leader.data.membership.members
-        if len(running) == len(members):
-            oldest = min(minor_number(member.version) for member in running)
-            if oldest > leader.data.applied.version:
-                self.append(leader, "version {}.{}".format(*oldest))
+        """Change the cluster version, and end a complete downgrade (server/etcdserver/version/monitor.go)."""
+        running, applied = self.followers(leader), leader.data.applied
+        if len(running) != len(leader.data.membership.members):
+            return
+        versions = {minor_number(member.version) for member in running}
+        wanted = applied.downgrade or max(min(versions), applied.version)
+        if wanted != applied.version:
+            self.append(leader, "version {}.{}".format(*wanted))
+        leader.downgraded_steps = leader.downgraded_steps + 1 if versions == {applied.downgrade} else 0
+        if leader.downgraded_steps >= DOWNGRADE_CHECK_STEPS:
+            self.append(leader, "downgrade off")
 
     def _elect(self, cluster: int) -> None:
         members = [member for member in self.processes.values() if member.data.cluster_id == cluster]
@@ -504,6 +517,7 @@ class Etcd:
 
     def report(self, process: Process) -> MemberReport:
         leader, data = self.leader_of(process), process.data
+        downgrade = None if writes_v2_entries(process.version) else data.applied.downgrade
         return MemberReport(
             cluster_id=data.cluster_id,
             member_id=data.member_id,
@@ -517,6 +531,7 @@ class Etcd:
             db_size=20480 + 4096 * data.commit + data.size,
             db_size_in_use=4096 * data.commit + data.applied.reported_in_use,
             storage_version=None if writes_v2_entries(process.version) else "{}.{}.0".format(*data.storage),
+            downgrade_target="{}.{}.0".format(*downgrade) if downgrade else None,
             errors=tuple(f"memberID:{alarm.member_id} alarm:{alarm.kind} " for alarm in data.applied.alarms),
         )
 

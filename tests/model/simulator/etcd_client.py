@@ -97,6 +97,12 @@ class ModelClient:
     async def defragment(self, endpoint: Endpoint, **_: float) -> None:
         self._write("defragment", lambda: self._defragment(endpoint))
 
+    async def enable_downgrade(self, endpoint: Endpoint, version: str, **_: float) -> None:
+        self._write("enable_downgrade", lambda: self._enable_downgrade(endpoint, version))
+
+    async def cancel_downgrade(self, endpoint: Endpoint, **_: float) -> None:
+        self._write("cancel_downgrade", lambda: self._cancel_downgrade(endpoint))
+
     async def commit(self, endpoint: Endpoint, **_: float) -> None:
         self._write("commit", lambda: self._log(endpoint, "nothing"))
 
@@ -179,6 +185,19 @@ class ModelClient:
             return
         if to is None or not self._etcd.transfer_leadership(process, to):
             raise error_from("UNAVAILABLE", "etcdserver: request timed out, leader transfer took too long")
+
+    def _enable_downgrade(self, endpoint: Endpoint, version: str) -> None:
+        applied = self._leader(self._reach_as_root(endpoint)).data.applied
+        major, minor = applied.version
+        if version != f"{major}.{minor - 1}":
+            raise error_from("INVALID_ARGUMENT", "etcdserver: invalid downgrade target version")
+        if applied.downgrade:
+            raise error_from("FAILED_PRECONDITION", "etcdserver: cluster has a downgrade job in progress")
+        self._log(endpoint, f"downgrade {version}")
+
+    def _cancel_downgrade(self, endpoint: Endpoint) -> None:
+        if self._leader(self._reach_as_root(endpoint)).data.applied.downgrade:
+            self._log(endpoint, "downgrade off")
 
     def _log(self, endpoint: Endpoint, entry: str) -> None:
         """Commit an entry that does not change membership."""

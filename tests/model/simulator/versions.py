@@ -3,6 +3,7 @@
 etcd exits if it is older than the cluster version of its data (MustDetectDowngrade,
 server/etcdserver/version/downgrade.go) or of its peers (isCompatibleWithCluster, server/etcdserver/cluster_util.go).
 3.7 panics when it replays a v2 store request, which 3.5 writes at every start (observed in an experiment).
+While a downgrade is enabled, neither version can join (allowedVersionRange, same file; observed).
 """
 
 from collections.abc import Iterable
@@ -35,6 +36,6 @@ def version_start_error(
     return ""
 
 
-def version_join_error(version: str, cluster: tuple[int, int]) -> str:
+def version_join_error(version: str, cluster: tuple[int, int], *, is_downgrading: bool) -> str:
     """Return the termination message of a joining member without data, or "" if it can join."""
-    return INCOMPATIBLE if minor_number(version) < cluster else ""
+    return INCOMPATIBLE if is_downgrading or minor_number(version) < cluster else ""

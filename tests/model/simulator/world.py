@@ -557,6 +557,8 @@ class World:
             return problem
         if any(process.data.applied.alarms for process in self.etcd.processes.values()):
             return "alarms stand"
+        if any(process.data.applied.downgrade for process in self.etcd.processes.values()):
+            return "a downgrade is enabled"
         if problem := self._volume_problem():
             return problem
         if not self.kubernetes.service_backends("a"):

@@ -175,7 +175,15 @@ class EtcdClusterSpec(ApiModel):
     """etcd version, without a leading "v". Releases from 3.5.11 to 3.7 are accepted. Prefer the latest patches.
 
     A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can
-    return to the previous version while at least one member still runs it.
+    return to the previous version while at least one member still runs it. After that, the previous minor version
+    requires spec.allowDowngradeTo.
+    """
+    allow_downgrade_to: Literal["3.5", "3.6"] | None = None
+    """Consent to downgrade to this minor version, such as "3.6". Set it together with spec.version, and remove it
+    afterward. To cancel the downgrade, set spec.version back.
+
+    Backups from the newer minor version cannot be restored into the downgraded cluster. A cluster with in-memory
+    storage cannot be downgraded.
     """
     image: ImageSpec = Field(default_factory=ImageSpec)
     """Container image for etcd."""

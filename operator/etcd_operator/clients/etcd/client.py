@@ -202,6 +202,27 @@ class EtcdClient:
             if error.kind != ErrorKind.TIMEOUT:
                 raise
 
+    async def enable_downgrade(self, endpoint: Endpoint, version: str, *, timeout: float = 5.0) -> None:
+        """Validate and enable a downgrade to the previous minor `version`, such as `3.6`.
+
+        etcd migrates the storage of all members a few seconds later. Repeating the request is an error.
+        """
+        request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.ENABLE, version=version)
+        await self._call(endpoint, "Maintenance", "Downgrade", request, rpc.DowngradeResponse, timeout)
+
+    async def cancel_downgrade(self, endpoint: Endpoint, *, timeout: float = 5.0) -> None:
+        """Disable the downgrade, if one is enabled.
+
+        etcd 3.6 and 3.7 report success even if the request fails (downgradeCancel in server/etcdserver/v3_server.go).
+        Read the result from `status`.
+        """
+        request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL)
+        try:
+            await self._call(endpoint, "Maintenance", "Downgrade", request, rpc.DowngradeResponse, timeout)
+        except EtcdError as error:
+            if "no inflight downgrade job" not in error.detail:
+                raise
+
     async def commit(self, endpoint: Endpoint) -> None:
         """Force a backend commit on every member, so that its status shows the space that a compaction freed.
 

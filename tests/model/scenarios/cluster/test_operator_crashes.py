@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from model.scenarios.builders import MEMORY, inject_fault_at, request_larger_volumes, spec, steady_cluster
+from model.scenarios.cluster.test_downgrade import request_downgrade, run_until_downgraded
 from model.scenarios.cluster.test_lifecycle import count_directories
 from model.simulator.operator import Fault, fault_positions
 from model.simulator.world import CLAIM, World
@@ -70,6 +71,13 @@ def revert_upgrade(world: World) -> None:
     upgrade("3.6.16")(world)
 
 
+def cancel_downgrade(world: World) -> None:
+    """Cancel a downgrade as soon as one member runs the older version."""
+    request_downgrade(world, "3.6.16")
+    run_until_downgraded(world, "3.6.16", members=1)
+    upgrade("3.7.3")(world)
+
+
 def adopt(world: World) -> None:
     """Delete the EtcdCluster, and recreate it with more members on the retained volumes."""
     world.delete("EtcdCluster", "a")
@@ -101,6 +109,9 @@ SCENARIOS = {
     "3.5 to 3.7": Scenario(upgrade_twice, spec={"version": "3.5.35"}),
     "3.6 to 3.7": Scenario(upgrade("3.7.3"), spec={"version": "3.6.16"}),
     "3.6 to 3.7 and back": Scenario(revert_upgrade, spec={"version": "3.6.16"}),
+    "3.7 to 3.6": Scenario(lambda world: request_downgrade(world, "3.6.16")),
+    "3.6 to 3.5": Scenario(lambda world: request_downgrade(world, "3.5.35"), spec={"version": "3.6.16"}),
+    "3.7 to 3.6 and back": Scenario(cancel_downgrade),
 }
 
 

@@ -80,6 +80,9 @@ def _took_effect(step: steps.EtcdStep, membership: Membership) -> bool:
             return membership.leader is not None and membership.leader.name == step.member
         case steps.DisarmAlarm():
             return step.alarm not in membership.alarms
+        case steps.EnableDowngrade() | steps.CancelDowngrade():
+            is_enabled = any(member.report and member.report.downgrade_target for member in membership.healthy)
+            return is_enabled == isinstance(step, steps.EnableDowngrade)
         case steps.Defragment() | steps.CommitDatabase() | steps.FillLog():
             return False  # One observation cannot prove these.
         case _:

@@ -140,6 +140,8 @@ async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> 
             await _send_etcd_request(executor, step)
         case steps.DisarmAlarm() | steps.Defragment() | steps.CommitDatabase() | steps.FillLog():
             await _send_etcd_request(executor, step)
+        case steps.EnableDowngrade() | steps.CancelDowngrade():
+            await _send_etcd_request(executor, step)
         case _:
             assert_never(step)
 
@@ -157,6 +159,8 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
         raise Fenced(f"{type(step).__name__} {step.member}")
     match step:
         case steps.AddMember():
+            if step.cancel_downgrade_first:
+                await executor.etcd.cancel_downgrade(endpoint)
             await executor.etcd.member_add(endpoint, (step.peer_url,), learner=True)
         case steps.RemoveMember():
             await executor.etcd.member_remove(endpoint, step.member_id)
@@ -173,6 +177,10 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
         case steps.FillLog():
             for _ in range(step.entries):
                 await executor.etcd.write_nothing(endpoint)
+        case steps.EnableDowngrade():
+            await executor.etcd.enable_downgrade(endpoint, step.version)
+        case steps.CancelDowngrade():
+            await executor.etcd.cancel_downgrade(endpoint)
         case _:
             assert_never(step)
 

@@ -6,7 +6,7 @@ dependencies that a rule checks itself: `promote_learners`, for example, require
 
 from collections.abc import Callable, Mapping, Set
 
-from etcd_operator.controllers.cluster.plan import bootstrap, helpers, rollout, workload
+from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers, rollout, workload
 from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.plan.healing import quota, replacement
@@ -27,6 +27,7 @@ _PROGRESS: Set[Rule] = {
     expansion.wait_for_expansion,
     changes.wait_for_membership,
     rollout.wait_for_restart,
+    downgrade.wait_for_downgrade,
     ca_rotation.wait_for_rotation,
     workload.wait_for_members,
 }
@@ -36,6 +37,7 @@ _DISRUPTIONS: Set[Rule] = {
     changes.remove_surplus_members,
     claims.retire_volumes_of_removed_members,
     rollout.restart_next_member,
+    downgrade.enable_downgrade,
     ca_rotation.rotate_cas,
     expansion.recreate_stateful_set,
     expansion.replace_member_on_small_volume,
@@ -115,6 +117,8 @@ _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     },
     claims.retire_volumes_of_removed_members: {claims.record_members_on_volumes},
     rollout.restart_next_member: _PROGRESS,
+    downgrade.enable_downgrade: _PROGRESS,
+    downgrade.cancel_downgrade: _PROGRESS,
     ca_rotation.rotate_cas: _PROGRESS,
     expansion.expand_volumes: {expansion.recreate_stateful_set, *_PROGRESS},
     expansion.recreate_stateful_set: _PROGRESS,

@@ -1,6 +1,6 @@
 """Collects the conclusions of the rule modules into one value, so that `status` does not depend on the rules."""
 
-from etcd_operator.controllers.cluster.plan import revert, rollout
+from etcd_operator.controllers.cluster.plan import downgrade, revert, rollout
 from etcd_operator.controllers.cluster.plan.common.findings import Findings, MemberFindings
 from etcd_operator.controllers.cluster.plan.healing import corruption, grace_period, quota
 from etcd_operator.controllers.cluster.plan.membership import changes, data_loss
@@ -23,6 +23,7 @@ def collect_findings(state: ClusterState) -> Findings:
         membership_change=changes.describe_membership_change(state),
         rolling_restart=restart,
         restart_cause=rollout.describe_restart_cause(state) if restart else None,
+        downgrade_preparation=downgrade.describe_downgrade_preparation(state),
         ca_rotation=ca_rotation.describe_ca_rotation(state),
         client_ca_rotation=ca_rotation.client_rotation_status(state),
         expansion=expansion.describe_expansion(state),

@@ -7,7 +7,7 @@ the observation, so ordinary rules finish it.
 
 from dataclasses import dataclass, replace
 
-from etcd_operator.controllers.cluster.plan import bootstrap, helpers, metadata, revert, rollout, workload
+from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers, metadata, revert, rollout, workload
 from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
 from etcd_operator.controllers.cluster.plan.common.rejections import STATUS_WRITE, Rejections, Write, write_of
 from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
@@ -73,6 +73,7 @@ MEMBERSHIP: Phase = (
     corruption.disarm_stale_alarms,
     expansion.resize_volumes_of_missing_members,
     changes.add_missing_members,
+    downgrade.cancel_downgrade,
     workload.lower_disruption_budget,
     changes.remove_surplus_members,
 )
@@ -109,6 +110,7 @@ CONVERGE: Phase = (
 ROLLOUT: Phase = (
     rollout.restart_next_member,
     rollout.pad_raft_log,
+    downgrade.enable_downgrade,
     reload.restart_all_after_ca_loss,
     ca_rotation.rotate_cas,
     reload.restart_member_with_stale_client_ca,
@@ -146,6 +148,7 @@ WAIT: Phase = (
     expansion.wait_for_expansion,
     changes.wait_for_membership,
     rollout.wait_for_restart,
+    downgrade.wait_for_downgrade,
     ca_rotation.wait_for_rotation,
     workload.wait_for_members,
     requests.wait_for_certificates,

@@ -13,7 +13,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.resources.records import RevertedRollout
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import requested_revision
-from etcd_operator.controllers.cluster.state.desired.upgrade import upgrade_revert_problem
+from etcd_operator.controllers.cluster.state.desired.upgrade import must_finish_upgrade
 from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, diagnose_pod_creation
 from etcd_operator.core.kube.names import RESTART, REVISION
 from etcd_operator.core.problem import Problem
@@ -44,7 +44,7 @@ def revert_rejected_rollout(state: ClusterState) -> Plan | None:
     """Stop the rollout, and return the members without a pod to the applied spec. Running members are not touched."""
     desired = state.desired
     overdue = [name for name in awaited_pods(state) if name in state.observed.overdue_pods]
-    if not overdue or upgrade_revert_problem(state.observed, desired, desired.spec):
+    if not overdue or must_finish_upgrade(state.observed, desired, desired.spec):
         return None
     cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT_SECONDS} s"
     if rejection := diagnose_pod_creation(state.observed.warning_events):

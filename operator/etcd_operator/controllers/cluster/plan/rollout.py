@@ -24,6 +24,7 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_for
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
+from etcd_operator.controllers.cluster.state.desired.downgrade import member_downgrade_blocker, requested_downgrade
 from etcd_operator.controllers.cluster.state.desired.revision import is_rendering_outdated
 from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.members import MemberState
@@ -78,7 +79,8 @@ def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
         return plan_member_removal(state, member, (), stop_reason)  # The data is lost with the pod.
     if member is members.leader and members.voter_count > 1 and member.healthy:
         return move_leader(state, member, (member,), preparation_reason)
-    if desired.target_revision and desired.revision_of(member.name) != desired.target_revision:
+    lacks_target = desired.target_revision and desired.revision_of(member.name) != desired.target_revision
+    if lacks_target and not member_downgrade_blocker(state.observed, desired, member.name):
         return update_member_config(desired, member, preparation_reason)
     return Plan.of(Delete.of(member.active_pod, stop_reason, drain_first=True)) if member.active_pod else None
 
@@ -115,6 +117,10 @@ def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
     """
     if claim := deleted_claim(state, member):
         return f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates."
+    if blocker := member_downgrade_blocker(state.observed, state.desired, member.name):
+        pod = member.active_pod
+        if pod is None or not is_outdated(state.desired, member.name, pod):
+            return blocker  # An outdated pod can still restart with its current version.
     if member.cannot_run:
         return _unproven_spec_blocker(state, member)
     if state.membership.has_corruption_alarm:
@@ -166,6 +172,8 @@ def describe_restart_cause(state: ClusterState) -> str:
             f"The members first restart on {running}, because {state.observed.cluster.spec.version} cannot read logs "
             f"of {older}."
         )
+    if state.desired.is_rolling_out and (version := requested_downgrade(state.observed, state.desired)):
+        return f"The cluster is being downgraded from {state.desired.spec.version} to {version}."
     if state.pending:
         return f"The spec changed ({', '.join(state.pending)})."
     if state.desired.is_rolling_out and is_rendering_outdated(state.desired):

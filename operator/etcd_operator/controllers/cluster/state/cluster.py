@@ -9,11 +9,13 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import tls_sides
 from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
 from etcd_operator.controllers.cluster.state.desired.cluster import compute_desired_cluster
+from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem
 from etcd_operator.controllers.cluster.state.desired.revision import find_spec_problems, pending_spec_paths, target_spec
 from etcd_operator.controllers.cluster.state.desired.upgrade import (
     adoption_problem,
+    must_finish_upgrade,
+    newest_assigned_spec,
     upgrade_problem,
-    upgrade_revert_problem,
     version_mismatch,
 )
 from etcd_operator.controllers.cluster.state.members import Membership, evaluate_membership
@@ -27,6 +29,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
 )
 from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.problem import Problem
 
 #: Reasons of the Available condition that mean that clients have never had access.
 UNPUBLISHED_REASONS = {
@@ -59,7 +62,7 @@ class ClusterState:
     desired: DesiredCluster
     membership: Membership
     problems: tuple[str, ...]
-    version_problem: str | None
+    version_problem: Problem | None
     version_mismatch: str | None
     pending: tuple[str, ...]
     initialized: bool
@@ -91,9 +94,7 @@ class ClusterState:
                 *([adoption] if adoption else []),
                 *(_template_problems(observed) if evidence.cluster_id else provided_ca_problems(observed)),
             ),
-            version_problem=upgrade_revert_problem(observed, desired, spec)
-            if desired.target_revision
-            else upgrade_problem(observed, desired.spec, spec),
+            version_problem=_version_problem(observed, desired),
             version_mismatch=version_mismatch(observed, desired),
             pending=pending_spec_paths(_requested_spec(observed, desired), desired.spec),
             initialized=initialized,
@@ -101,6 +102,18 @@ class ClusterState:
             rotating_ca=_find_rotating_ca(observed, desired),
             blocker=blocker,
         )
+
+
+def _version_problem(observed: Observation, desired: DesiredCluster) -> Problem | None:
+    requested = observed.cluster.spec
+    if not desired.bootstrapped:
+        return None  # The bootstrap starts over with the new version.
+    running = newest_assigned_spec(desired) if must_finish_upgrade(observed, desired, requested) else desired.spec
+    if message := downgrade_problem(running.version, requested):
+        return Problem(reason=Reason.DOWNGRADE_REJECTED, message=message)
+    if not desired.target_revision and (message := upgrade_problem(observed, running, requested)):
+        return Problem(reason=Reason.UPGRADE_REJECTED, message=message)
+    return None
 
 
 def _template_problems(observed: Observation) -> list[str]:

@@ -58,6 +58,10 @@ def _step_event(step: steps.Step, operation: Operation | None, *, published: boo
             return normal("Defragmenting", f"Defragmenting {step.member}.")
         case steps.FillLog():
             return normal("SavingSnapshots", f"Appending {step.entries} no-op entries to the Raft log.")
+        case steps.EnableDowngrade():
+            return normal("EnablingDowngrade", f"Enabling the downgrade to {step.version} in etcd.")
+        case steps.CancelDowngrade():
+            return normal("DisablingDowngrade", "Disabling the downgrade in etcd.")
         case steps.RetainVolume():
             return normal("RetainingVolume", f"Setting the reclaim policy of PersistentVolume {step.volume} to Retain.")
         case steps.SetOwner() if published:

@@ -59,8 +59,8 @@ def _check_preconditions(state: ClusterState, findings: Findings, outcome: Outco
         has_members = outcome.plan.operation is not Operation.INVALID_SPEC
         effect = "The members keep their settings until the spec is corrected." if has_members else ""
         return _stopped(Reason.INVALID_SPEC, *state.problems, effect, findings.membership_change)
-    if state.version_problem:
-        return _stopped(Reason.UPGRADE_REJECTED, state.version_problem, "The members keep their current version.")
+    if rejected := state.version_problem:
+        return _stopped(rejected.reason, rejected.message, "The members keep their current version.")
     if findings.members_await_issuer and findings.certificate_request_problem and not outcome.rejection:
         return _stopped(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem)
     return _stopped(outcome.error.reason, outcome.error.message) if outcome.error else None
@@ -106,6 +106,8 @@ def _check_active_operation(state: ClusterState, findings: Findings, plan: Plan)
         return _progressing(Reason.CHANGING_MEMBERS, findings.membership_change)
     if findings.rolling_restart:
         return _progressing(Reason.RESTARTING_MEMBERS, findings.rolling_restart)
+    if findings.downgrade_preparation:
+        return _progressing(Reason.PREPARING_DOWNGRADE, findings.downgrade_preparation)
     if findings.ca_rotation:
         return _progressing(Reason.ROTATING_CA, findings.ca_rotation)
     reason = Reason.RECONCILING if state.desired.bootstrapped else Reason.BOOTSTRAPPING
@@ -148,7 +150,9 @@ def pending_changes(state: ClusterState, findings: Findings) -> tuple[str, ...]:
 
 
 def _describe_pending_restart(state: ClusterState, findings: Findings) -> str:
-    if problem := state.version_problem or state.version_mismatch or sentences(*state.problems):
+    if state.version_problem:
+        return state.version_problem.message
+    if problem := state.version_mismatch or sentences(*state.problems) or findings.downgrade_preparation:
         return problem
     wait_message = storage_version_wait_message(state.observed, state.desired, state.observed.cluster.spec)
     if wait_message and not findings.rolling_restart:

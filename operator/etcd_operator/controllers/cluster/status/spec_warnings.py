@@ -12,7 +12,8 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.resources.secrets import Side, rotate_annotation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.revision import customized_paths
-from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice
+from etcd_operator.controllers.cluster.state.desired.upgrade import newest_assigned_spec
+from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.kube.names import CLUSTER_LABEL, KUBECTL_RESTARTED_AT, RESTART, REVISION, Manifest
 from etcd_operator.core.kube.pod_template import container_patch, selector_keys, spreading_selectors
@@ -33,6 +34,7 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
     ignored = (
         *_inactive_fields(spec),
         *_ignored_env_sources(spec),
+        *_unused_downgrade_consent(state),
         *_ignored_rotations(state),
         *_ignored_storage_class(state),
         *_dropped_pod_fields(state),
@@ -143,6 +145,21 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
         yield "spec.options.autoCompaction.mode is Disabled", ("options.autoCompaction.retention",)
     if spec.recovery.force_from is None:
         yield "spec.recovery.forceFrom is not set", ("recovery.acceptDataLoss", "recovery.skipRevisionBump")
+
+
+def _unused_downgrade_consent(state: ClusterState) -> Iterator[str]:
+    """Report consent that is not in use. It would let a reverted manifest start a downgrade later."""
+    spec = state.observed.cluster.spec
+    allowed = spec.allow_downgrade_to
+    if allowed is None:
+        return
+    if allowed != minor(spec.version):
+        yield f"spec.allowDowngradeTo has no effect while spec.version is not a {allowed} release. Remove it."
+    elif allowed == minor(newest_assigned_spec(state.desired).version):
+        yield (
+            f"spec.allowDowngradeTo has no effect, because all members run etcd {allowed}. Remove it. Backups from "
+            "before a downgrade cannot be restored into this version, so take a new backup."
+        )
 
 
 def _ignored_env_sources(spec: EtcdClusterSpec) -> Iterator[str]:

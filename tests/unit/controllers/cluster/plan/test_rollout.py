@@ -274,51 +274,20 @@ def test_member_records_survive_config_map_deletion() -> None:
         ("3.5.35", "3.7.3", "Set spec.version to 3.6.16 first"),
         ("3.5.20", "3.6.16", "Set spec.version to 3.5.35 first"),
         ("3.6.9", "3.7.3", "at least 3.6.11"),
-        ("3.7.3", "3.6.16", "etcdctl downgrade enable 3.6"),
-        ("3.7.3", "3.5.35", "one minor version at a time. Set spec.version back to 3.7.3"),
     ],
 )
 def test_unsupported_version_change_is_refused(running: str, wanted: str, words: str) -> None:
     observed = with_spec(observation(version=running), version=wanted)
     for member in NAMES.members(3):
         observed = with_answer(observed, member, answer(make_desired(version=running), member))
-    refused = make_state(observed).version_problem or ""
+    problem = make_state(observed).version_problem
+    refused = problem.message if problem else ""
     assert words in refused
     assert bool(refused) == bool(words)
     assert bool(plan_for(observed).steps) == (not words)
     if words:
         condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
         assert (condition.status, condition.reason) == ("False", "UpgradeRejected")
-
-
-def test_downgrade_is_allowed_while_a_member_runs_old_version() -> None:
-    observed = with_spec(observation(version="3.7.3"), version="3.6.16")
-    observed = with_answer(observed, "a-2", answer(make_desired(), "a-2", version="3.6.16"))
-    assert make_state(observed).version_problem is None
-
-
-def downgrading(target: str, *storage: str) -> Observation:
-    """Request 3.6 on a 3.7 cluster, with this etcd downgrade target and these per-member storage versions."""
-    observed = with_spec(observation(version="3.7.3"), version="3.6.16")
-    for member, version in zip(NAMES.members(3), storage, strict=True):
-        result = answer(make_desired(version="3.7.3"), member, downgrade_target=target, storage_version=version)
-        observed = with_answer(observed, member, result)
-    return observed
-
-
-def test_downgrade_is_allowed_after_all_storage_is_downgraded() -> None:
-    observed = downgrading("3.6.0", "3.6.0", "3.6.0", "3.6.0")
-    assert make_state(observed).version_problem is None
-    assert only_step(observed).reason == "Member a-1 restarts next. The spec changed (spec.version)."
-    begun = downgrading("3.6.0", "3.6.0", "3.6.0", "3.7.0")
-    assert "after etcd has migrated the storage of all members to 3.6" in (make_state(begun).version_problem or "")
-    assert plan_for(begun).steps == ()
-
-
-def test_downgrade_is_refused_for_different_etcd_target() -> None:
-    assert "etcdctl downgrade enable 3.6" in (
-        make_state(downgrading("3.5.0", "3.7.0", "3.7.0", "3.7.0")).version_problem or ""
-    )
 
 
 @pytest.mark.parametrize(("reported", "is_stopped"), [("3.7.1", True), ("3.7.3", False), ("3.7.3+vendor.1", False)])

@@ -265,9 +265,9 @@ def test_upgrade_cannot_be_reverted_once_all_members_run_it() -> None:
     late = with_spec(
         with_pod(with_versions(observed, "3.7.3", "3.6.0"), "a-0", ready=False, uid="last"), version="3.6.16"
     )
-    assert "etcd now rejects the older version. Set spec.version back to 3.7.3" in (
-        make_state(late).version_problem or ""
-    )
+    problem = make_state(late).version_problem
+    assert problem is not None
+    assert "without consent. Set spec.version back to 3.7.3" in problem.message
     assert make_state(late).desired.target_revision == make_state(late).desired.revision_of("a-0")
     assert plan_for(late).steps == plan_for(with_spec(late, version="3.7.3")).steps
     last = late.answers["a-0"].status

@@ -30,6 +30,7 @@ class Findings:
     membership_change: str | None
     rolling_restart: str | None
     restart_cause: str | None
+    downgrade_preparation: str | None
     ca_rotation: str | None
     client_ca_rotation: ClientCARotation | None
     expansion: str | None

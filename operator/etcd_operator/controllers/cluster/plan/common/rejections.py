@@ -157,5 +157,9 @@ def _etcd_action(step: steps.EtcdStep) -> str:
             return "measure the free space in the database"
         case steps.FillLog():
             return "trigger the Raft snapshot that the upgrade needs"
+        case steps.EnableDowngrade():
+            return f"enable the downgrade to {step.version}"
+        case steps.CancelDowngrade():
+            return "cancel the downgrade"
         case _:
             assert_never(step)

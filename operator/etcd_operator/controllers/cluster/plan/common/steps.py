@@ -204,6 +204,8 @@ class AddMember(_EtcdRequest):
     """Add a learner to etcd's member list."""
 
     peer_url: str
+    #: Whether to disable a downgrade first, which would keep the member from joining.
+    cancel_downgrade_first: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -249,6 +251,18 @@ class FillLog(_EtcdRequest):
     """Append `entries` no-op entries to the Raft log. `member` is the leader."""
 
     entries: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EnableDowngrade(_EtcdRequest):
+    """Enable a downgrade to the minor `version`, such as `3.6`. `member` receives the request."""
+
+    version: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CancelDowngrade(_EtcdRequest):
+    """Disable the downgrade. `member` receives the request."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -302,7 +316,8 @@ class CheckReplacement:
 
 
 Check = CheckDeletion | CheckReplacement
-EtcdStep = AddMember | RemoveMember | PromoteMember | MoveLeader | DisarmAlarm | Defragment | CommitDatabase | FillLog
+MembershipStep = AddMember | RemoveMember | PromoteMember | MoveLeader
+EtcdStep = MembershipStep | DisarmAlarm | Defragment | CommitDatabase | FillLog | EnableDowngrade | CancelDowngrade
 VolumeStep = ExpandVolume | RetainVolume | SetOwner
 ClientStep = CopySecret | DeleteCopy | SetFinalizers
 CertificateStep = IssueCA | IssueLeaf | StoreRequestKeys | RequestCertificate

@@ -30,7 +30,7 @@ from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_unde
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.etcd.model import hex_id
-from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
+from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor, minor_number
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
@@ -226,11 +226,25 @@ def add_missing_members(state: ClusterState) -> Plan | None:
         return None
     name = missing[0]
     reason = f"The cluster needs {name} because spec.members is {state.observed.cluster.spec.members}."
-    step = AddMember(member=name, peer_url=state.desired.peer_url(name), via_member=via_member.name, reason=reason)
+    step = AddMember(
+        member=name,
+        peer_url=state.desired.peer_url(name),
+        via_member=via_member.name,
+        reason=reason,
+        cancel_downgrade_first=_may_hide_downgrade(via_member),
+    )
     if state.observed.is_claim_terminating(name):
         # The pod holds the claim. It must be deleted before the new member's configuration file is written.
         return Plan.of(step, *delete_removed_member_pod(state, name))
     return Plan.of(step)
+
+
+def _may_hide_downgrade(member: MemberState) -> bool:
+    """Whether the member runs etcd 3.5, which does not report an enabled downgrade to `downgrade.cancel_downgrade`.
+
+    etcd disables a completed downgrade after a few seconds, but never while a listed member has not started.
+    """
+    return member.report is not None and minor(member.report.version) == "3.5"
 
 
 def _should_promote_first(state: ClusterState) -> bool:

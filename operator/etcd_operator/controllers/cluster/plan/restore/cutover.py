@@ -21,6 +21,7 @@ from etcd_operator.controllers.cluster.plan.storage.cluster_id import record_new
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
@@ -131,8 +132,10 @@ def _common_spec_revision(desired: DesiredCluster) -> str:
     """Return the spec revision that all members run or were about to run. "" means the applied revision.
 
     At the end of an upgrade, this is the new revision. etcd may have raised its cluster version, and then an older
-    version cannot read the retained data.
+    version cannot read the retained data. A downgrade starts over, because the backup may be from the applied version.
     """
+    if has_downgraded_member(desired):
+        return ""
     revisions = {desired.member_record(member).revision for member in desired.members}
     return revisions.pop() if len(revisions) == 1 else ""
 

@@ -183,6 +183,11 @@ def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | Non
         return "Only the last restore can be rolled back, and another restore followed this one."
     if not restored.previous_cluster_id:
         return "The cluster was created from this backup, so it has no pre-restore data."
+    if version_problem(restored.version, state.desired.spec.version):
+        return (
+            f"The pre-restore data is from etcd {restored.version}, which etcd {state.desired.spec.version} cannot "
+            f"read. Return the cluster to {restored.version} first."
+        )
     if not rollback_sources(state):
         return "The pre-restore data is no longer available (retention: spec.healing.oldDataRetention)."
     return None

@@ -10,6 +10,12 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
 from etcd_operator.controllers.cluster.state.desired.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
+from etcd_operator.controllers.cluster.state.desired.downgrade import (
+    can_target_older_version,
+    downgrade_problem,
+    is_downgrade,
+    with_downgraded_log_version,
+)
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import is_operator_rollout_started
 from etcd_operator.controllers.cluster.state.desired.revision import (
     applied_spec_json,
@@ -25,11 +31,11 @@ from etcd_operator.controllers.cluster.state.desired.upgrade import (
     is_storage_version_current,
     log_version_after,
     log_version_of_adopted,
+    must_finish_upgrade,
     needs_snapshot_restart,
     newest_assigned_spec,
     snapshot_target_index,
     upgrade_problem,
-    upgrade_revert_problem,
     with_frequent_snapshots,
 )
 from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_template_size
@@ -102,9 +108,8 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     if not evidence.cluster_id:
         return base
     member_records = compute_member_records(observed, base, records)
-    desired = _with_rollout_target(
-        observed, replace(base, members=observed.names.sorted(member_records), member_records=member_records)
-    )
+    desired = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
+    desired = _with_rollout_target(observed, with_downgraded_log_version(observed, desired))
     return replace(desired, template_revision=_template_revision(observed, desired))
 
 
@@ -117,13 +122,13 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     """
     next_spec = target_spec(observed.cluster.spec, desired.spec)
     restart = _restart_annotation(observed) or desired.restart
-    if upgrade_revert_problem(observed, desired, next_spec):
+    if must_finish_upgrade(observed, desired, next_spec):
         next_spec = newest_assigned_spec(desired)
     index, desired = desired.log_index, replace(desired, log_index=0)
     is_requested = applied_spec_json(next_spec) != applied_spec_json(desired.spec) or restart != desired.restart
     if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(desired)):
         return desired
-    if find_spec_problems(next_spec):
+    if find_spec_problems(next_spec) or downgrade_problem(desired.spec.version, next_spec):
         return replace(desired, target_revision="")
     rendering = render(desired, next_spec)
     target = revision_of(rendering, restart)
@@ -133,6 +138,9 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     is_in_progress = any(desired.revision_of(member) == target for member in desired.members)
     if not is_in_progress and upgrade_problem(observed, desired.spec, next_spec):
         return replace(desired, target_revision="")
+    is_older = is_downgrade(desired.spec.version, next_spec.version)
+    if is_older and not can_target_older_version(observed, desired, next_spec.version):
+        return desired
     log_version = log_version_after(desired, next_spec.version)
     needs_snapshots = needs_snapshot_restart(desired, next_spec)
     if needs_snapshots:

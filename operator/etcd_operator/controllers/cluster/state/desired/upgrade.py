@@ -1,7 +1,7 @@
-"""Validates version changes: one minor version at a time, from the patch releases that etcd's upgrade guides require.
+"""Validates upgrades: one minor version at a time, from the patch releases that etcd's upgrade guides require.
 
 An upgrade can be reverted while one member still runs the older minor version. After that, etcd raises the cluster
-version, and an older binary starts only after etcd's downgrade procedure.
+version, and an older binary starts only after a `downgrade`.
 """
 
 from etcd_operator.api.cluster.spec import MIN_UPGRADE_VERSIONS, EtcdClusterSpec
@@ -100,12 +100,10 @@ def is_storage_version_current(observed: Observation, desired: DesiredCluster) -
 
 
 def upgrade_problem(observed: Observation, running: EtcdClusterSpec, new_spec: EtcdClusterSpec) -> str | None:
-    """Return why the requested version cannot follow the running one and what to do, or `None` if it can."""
+    """Return why the running version cannot be upgraded and what to do. `None` if it can, or need not be."""
     before, after = minor_number(running.version), minor_number(new_spec.version)
-    if before == after:
+    if after <= before:
         return None
-    if after < before:
-        return _downgrade_problem(observed, running.version, new_spec.version)
     if after > (before[0], before[1] + 1):
         _, intermediate = MIN_UPGRADE_VERSIONS.get((before[0], before[1] + 1), ("", f"{before[0]}.{before[1] + 1}"))
         return (
@@ -161,40 +159,17 @@ def newest_assigned_spec(desired: DesiredCluster) -> EtcdClusterSpec:
     return max((desired.spec, *specs), key=lambda spec: version_number(spec.version))
 
 
-def upgrade_revert_problem(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> str | None:
-    """Return why an unfinished upgrade cannot be reverted to the requested version, or `None` if it can.
+def must_finish_upgrade(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> bool:
+    """Whether the requested version would revert an unfinished upgrade that etcd no longer allows to be reverted.
 
     etcd raises the cluster version a few seconds after the last member runs the newer version, even if it is unready.
     """
-    newest = newest_assigned_spec(desired)
-    minor = minor_number(newest.version)
+    minor = minor_number(newest_assigned_spec(desired).version)
     if minor_number(desired.spec.version) >= minor or minor_number(requested.version) >= minor:
-        return None
+        return False
     reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
     storage_upgraded = any(
         report and report.storage_version and minor_number(report.storage_version) == minor for report in reports
     )
     all_upgraded = all(report and minor_number(report.version) == minor for report in reports)
-    return _downgrade_problem(observed, newest.version, requested.version) if storage_upgraded or all_upgraded else None
-
-
-def _downgrade_problem(observed: Observation, running: str, requested: str) -> str | None:
-    target = minor_number(requested)
-    reports = [report for answer in observed.answers.values() if (report := answer.status)]
-    if any(minor_number(report.version) == target for report in reports):
-        return None
-    prefix = f"Cannot downgrade from {running} to {requested}"
-    if any(report.downgrade_target and minor_number(report.downgrade_target) == target for report in reports):
-        # An older binary rejects newer storage. etcd lowers the storage version a few seconds after the request.
-        if all(minor_number(report.storage_version or requested) <= target for report in reports):
-            return None
-        return (
-            f"{prefix} yet. The members restart after etcd has migrated the storage of all members to "
-            f"{target[0]}.{target[1]}."
-        )
-    if target < (minor_number(running)[0], minor_number(running)[1] - 1):
-        return f"{prefix}, because etcd is downgraded one minor version at a time. Set spec.version back to {running}."
-    return (
-        f"{prefix}, because etcd now rejects the older version. Set spec.version back to {running}, or run "
-        f"'etcdctl downgrade enable {target[0]}.{target[1]}' first."
-    )
+    return storage_upgraded or all_upgraded

@@ -1,0 +1,118 @@
+"""Decides whether a downgrade is allowed, and when a member can start with the older minor version.
+
+A member starts only if neither the cluster version nor its storage version is newer than its binary. While a downgrade
+is enabled, etcd lowers both. It raises them again when the downgrade is disabled and all members run the newer version.
+The newer version can always start, so it remains the applied one until the end. Joining members, restores and adopted
+volumes therefore use it. Progress is read from the members' responses and is not stored.
+"""
+
+from dataclasses import replace
+
+from etcd_operator.api.cluster.spec import MIN_UPGRADE_VERSIONS, EtcdClusterSpec
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.state.desired.upgrade import LAST_MINOR_WRITING_V2_LOG
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.etcd.model import MemberReport
+from etcd_operator.core.etcd.options import minor, minor_number, version_number
+
+
+def is_downgrade(running: str, requested: str) -> bool:
+    """Whether the version `requested` has an older minor version than `running`."""
+    return minor_number(requested) < minor_number(running)
+
+
+def downgrade_problem(running: str, requested: EtcdClusterSpec) -> str | None:
+    """Return why the version `running` cannot be downgraded and what to do. `None` if it can, or need not be."""
+    if not is_downgrade(running, requested.version):
+        return None
+    prefix = f"Cannot downgrade from {running} to {requested.version}"
+    if requested.storage.medium == "Memory":
+        return (
+            f"{prefix}, because in-memory members restart by being replaced, and etcd admits no new member during a "
+            f"downgrade. Set spec.version back to {running}."
+        )
+    major, running_minor = minor_number(running)
+    previous = (major, running_minor - 1)
+    # The members run both versions together as in an upgrade, and canceling a downgrade is an upgrade.
+    minimum, recommended = MIN_UPGRADE_VERSIONS[previous]
+    if minor_number(requested.version) != previous:
+        return f"{prefix}, because etcd is downgraded one minor version at a time. Set spec.version to {recommended}."
+    if version_number(requested.version) < version_number(minimum):
+        return f"{prefix}, because a downgrade requires at least {minimum}. Set spec.version to {recommended}."
+    if requested.allow_downgrade_to != minor(requested.version):
+        return (
+            f"{prefix} without consent. Set spec.version back to {running}, or take a backup and set "
+            f'spec.allowDowngradeTo to "{minor(requested.version)}".'
+        )
+    return None
+
+
+def requested_downgrade(observed: Observation, desired: DesiredCluster) -> str | None:
+    """Return `spec.version` if it is an allowed downgrade of the applied version, otherwise `None`."""
+    running, requested = desired.spec.version, observed.cluster.spec
+    is_allowed = is_downgrade(running, requested.version) and not downgrade_problem(running, requested)
+    return requested.version if desired.bootstrapped and is_allowed else None
+
+
+def has_downgraded_member(desired: DesiredCluster) -> bool:
+    """Whether any member is assigned an older minor version than the applied one."""
+    return any(is_downgrade(desired.spec.version, _assigned_version(desired, member)) for member in desired.members)
+
+
+def with_downgraded_log_version(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+    """Set `log_version` during a downgrade to 3.5. Its log entries remain even if the downgrade is canceled."""
+    versions = (requested_downgrade(observed, desired), *(_assigned_version(desired, name) for name in desired.members))
+    for version in filter(None, versions):
+        if is_downgrade(desired.spec.version, version) and minor_number(version) == LAST_MINOR_WRITING_V2_LOG:
+            return replace(desired, log_version=version)
+    return desired
+
+
+def can_target_older_version(observed: Observation, desired: DesiredCluster, version: str) -> bool:
+    """Whether the rolling restart to the older `version` can begin or continue.
+
+    It begins when all members are prepared. It continues while members are down, unless etcd has raised the cluster
+    version again. That happens if the only downgraded member is replaced.
+    """
+    if not has_downgraded_member(desired):
+        return all(_is_prepared(observed, desired, member, version) for member in desired.members)
+    leaders = (report for report in _reports(observed, desired) if report.is_leader)
+    return not any(minor(leader.storage_version or "") == minor(desired.spec.version) for leader in leaders)
+
+
+def member_downgrade_blocker(observed: Observation, desired: DesiredCluster, member: str) -> str | None:
+    """Return why the member cannot be assigned the target revision yet, or `None` if it can."""
+    version = desired.at_revision(desired.target_revision).spec.version
+    if not is_downgrade(desired.spec.version, version) or not is_downgrade(_assigned_version(desired, member), version):
+        return None
+    if is_restoring(desired):
+        return "The downgrade continues after the restore."
+    if not _is_prepared(observed, desired, member, version):
+        return f"etcd has not migrated its storage to {minor(version)}."
+    return None
+
+
+def is_restoring(desired: DesiredCluster) -> bool:
+    """Whether a restore is in progress. Its backup may be too new for the older version."""
+    is_staging = desired.restore is not None and desired.restore.phase != "Failed"
+    return is_staging or (desired.restored is not None and desired.restored.phase in ("Switching", "Starting"))
+
+
+def _is_prepared(observed: Observation, desired: DesiredCluster, member: str, version: str) -> bool:
+    """Whether the member's storage is migrated, and etcd will not migrate it back."""
+    answer = observed.answers.get(member)
+    report = answer.status if answer else None
+    if report is None or minor(report.storage_version or report.version) != minor(version):
+        return False
+    reports = _reports(observed, desired)
+    is_enabled = all(minor(other.downgrade_target or "") == minor(version) for other in reports)
+    return is_enabled or any(minor(other.version) == minor(version) for other in reports)
+
+
+def _reports(observed: Observation, desired: DesiredCluster) -> list[MemberReport]:
+    answers = (observed.answers.get(member) for member in desired.members)
+    return [answer.status for answer in answers if answer and answer.status]
+
+
+def _assigned_version(desired: DesiredCluster, member: str) -> str:
+    return desired.revisions.get(desired.revision_of(member), desired.spec).version
