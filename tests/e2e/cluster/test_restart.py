@@ -255,22 +255,24 @@ def test_partial_upgrade_can_be_reverted(etcd: Etcd, old_etcd_images: None) -> N
     assert etcd.read("kept") == "yes"
 
 
-def test_downgrade_loses_no_writes(etcd: Etcd, old_etcd_images: None) -> None:
+def test_consecutive_downgrades_lose_no_writes(etcd: Etcd, old_etcd_images: None) -> None:
     create(etcd, version="3.7.3")
     before = identity(etcd)
     with run_writers(etcd) as writers:
         etcd.apply(version="3.6.16")
         etcd.wait_condition("DowngradeRejected", 'set spec.allowDowngradeTo to "3.6"')
-        with Restarts(etcd=etcd) as restarts:
-            etcd.apply(version="3.6.16", allowDowngradeTo="3.6")
-            etcd.wait_event("EnablingDowngrade", "3.6")
-            etcd.wait_event("Deleting", "being downgraded from 3.7.3 to 3.6.16")
-            kill_operator(etcd.cluster)
-            observed = etcd.wait_reconciled()
+        for version, consent in (("3.6.16", "3.6"), ("3.5.35", "3.5")):
+            with Restarts(etcd=etcd) as restarts:
+                etcd.apply(version=version, allowDowngradeTo=consent)
+                etcd.wait_event("EnablingDowngrade", f"to {consent} in etcd")
+                if consent == "3.6":
+                    etcd.wait_event("Deleting", "being downgraded from 3.7.3 to 3.6.16")
+                    kill_operator(etcd.cluster)
+                observed = etcd.wait_reconciled()
+            restarts.check()
+            assert {member["version"] for member in observed["status"]["members"]} == {version}
+            assert set(images(etcd).values()) == {IMAGE + version}
     writers.check()
-    restarts.check()
-    assert {member["version"] for member in observed["status"]["members"]} == {"3.6.16"}
-    assert set(images(etcd).values()) == {IMAGE + "3.6.16"}
     assert identity(etcd) == before
     assert etcd.read("kept") == "yes"
     etcd.wait_condition("SettingIgnored", "take a new backup")

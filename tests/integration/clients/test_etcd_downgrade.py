@@ -11,7 +11,7 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import MemberReport
 from etcd_operator.core.etcd.options import minor
-from integration.etcd_processes import LocalEtcd, MemberProcess, local_etcd
+from integration.etcd_processes import LocalEtcd, MemberProcess, etcd_program, local_etcd
 
 pytestmark = [
     pytest.mark.slow,
@@ -132,3 +132,29 @@ async def test_member_that_replays_the_whole_log_is_downgraded(tmp_path: Path, n
             await restart_with(etcd, name, older)
         await wait_for_reports(etcd, lambda report: report.downgrade_target is None)
         await etcd.client.put(endpoint, b"writable", b"yes")
+
+
+async def test_snapshot_from_during_a_downgrade_is_restored_by_both_versions(
+    tmp_path: Path, newer: str, older: str
+) -> None:
+    """The snapshot carries the enabled downgrade, which the operator then disables."""
+    snapshot = tmp_path / "snapshot.db"
+    async with local_etcd(tmp_path / "source", newer) as etcd:
+        await etcd.bootstrap(1)
+        await etcd.client.put(etcd.endpoint("m0"), b"kept", b"yes")
+        await enable(etcd, older)
+        await asyncio.sleep(0.5)  # The migration is committed with the next batch.
+        await etcd.etcdctl("snapshot", "save", str(snapshot))
+    for version in (older, newer, *(["3.7.3"] if newer != "3.7.3" else [])):
+        async with local_etcd(tmp_path / version, version) as etcd:
+            member = etcd.add("m0")
+            restore = await asyncio.create_subprocess_exec(
+                etcd_program(version, "etcdutl"),
+                *("snapshot", "restore", snapshot, "--name=m0", f"--data-dir={member.folder}/i1"),
+                *(f"--initial-cluster=m0={member.peer_url}", f"--initial-advertise-peer-urls={member.peer_url}"),
+            )
+            assert await restore.wait() == 0
+            await restart_with(etcd, "m0", version)
+            assert await etcd.client.get(etcd.endpoint("m0"), b"kept") == b"yes"
+            await etcd.client.cancel_downgrade(etcd.endpoint("m0"))
+            await wait_for_storage(etcd, version)
