@@ -2343,6 +2343,17 @@ spec:
                     - Disabled
                     type: string
                 type: object
+              allowDowngradeTo:
+                description: 'Consent to downgrade to this minor version, such as "3.6". Set it together with spec.version,
+                  and remove it afterward. To cancel the downgrade, set spec.version back.
+
+
+                  Backups from the newer minor version cannot be restored into the downgraded cluster. A cluster
+                  with in-memory storage cannot be downgraded.'
+                enum:
+                - '3.5'
+                - '3.6'
+                type: string
               bootstrap:
                 description: Initial data for a new cluster. If omitted, the cluster starts empty.
                 properties:
@@ -4219,7 +4230,8 @@ spec:
 
 
                   A running cluster can change to another patch release or to the next minor version, with a rolling
-                  restart. You can return to the previous version while at least one member still runs it.'
+                  restart. You can return to the previous version while at least one member still runs it. After
+                  that, the previous minor version requires spec.allowDowngradeTo.'
                 maxLength: 32
                 minLength: 1
                 type: string

@@ -105,7 +105,7 @@ spec:
                   description: |-
                     etcd version, without a leading "v". Releases from 3.5.11 to 3.7 are accepted. Prefer the latest patches.
 
-                    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can return to the previous version while at least one member still runs it.
+                    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can return to the previous version while at least one member still runs it. After that, the previous minor version requires spec.allowDowngradeTo.
                   type: string
                   minLength: 1
                   maxLength: 32
@@ -116,6 +116,15 @@ spec:
                     - message: 'must be at least 3.5.11: older releases lack the health endpoints /livez and /readyz'
                       rule: '!self.matches(''^3[.]5[.]([0-9]|10)$'')'
                   default: 3.7.3
+                allowDowngradeTo:
+                  description: |-
+                    Consent to downgrade to this minor version, such as "3.6". Set it together with spec.version, and remove it afterward. To cancel the downgrade, set spec.version back.
+
+                    Backups from the newer minor version cannot be restored into the downgraded cluster. A cluster with in-memory storage cannot be downgraded.
+                  type: string
+                  enum:
+                    - '3.5'
+                    - '3.6'
                 image:
                   description: Container image for etcd.
                   type: object
