@@ -39,6 +39,14 @@ async def enable(etcd: LocalEtcd, older: str) -> None:
     await wait_for_storage(etcd, older)
 
 
+async def disable(etcd: LocalEtcd) -> None:
+    """Disable the downgrade. 3.5 responds only if there is none."""
+    if minor(etcd.members["m0"].version) == "3.5":
+        with pytest.raises(EtcdError, match="timed out"):
+            await etcd.client.cancel_downgrade(etcd.endpoint("m0"))
+    await etcd.client.cancel_downgrade(etcd.endpoint("m0"))
+
+
 async def start_with(etcd: LocalEtcd, member: MemberProcess, version: str) -> None:
     await member.stop(signal.SIGTERM)
     member.version = version
@@ -106,8 +114,7 @@ async def test_member_joins_only_after_the_downgrade_is_disabled(tmp_path: Path,
             await start_with(etcd, joiner, version)
             await assert_rejected(joiner)
 
-        for _ in range(2):
-            await etcd.client.cancel_downgrade(endpoint)
+        await disable(etcd)
         await start_with(etcd, joiner, newer)
         await promote(etcd, added.id)
         await wait_for_storage(etcd, older)
@@ -156,5 +163,5 @@ async def test_snapshot_from_during_a_downgrade_is_restored_by_both_versions(
             assert await restore.wait() == 0
             await restart_with(etcd, "m0", version)
             assert await etcd.client.get(etcd.endpoint("m0"), b"kept") == b"yes"
-            await etcd.client.cancel_downgrade(etcd.endpoint("m0"))
+            await disable(etcd)
             await wait_for_storage(etcd, version)

@@ -196,8 +196,12 @@ class ModelClient:
         self._log(endpoint, f"downgrade {version}")
 
     def _cancel_downgrade(self, endpoint: Endpoint) -> None:
-        if self._leader(self._reach_as_root(endpoint)).data.applied.downgrade:
-            self._log(endpoint, "downgrade off")
+        process = self._reach_as_root(endpoint)
+        if not self._leader(process).data.applied.downgrade:
+            return
+        self._log(endpoint, "downgrade off")
+        if process.version.startswith("3.5."):
+            raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
 
     def _log(self, endpoint: Endpoint, entry: str) -> None:
         """Commit an entry that does not change membership."""

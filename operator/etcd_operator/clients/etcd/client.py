@@ -210,11 +210,12 @@ class EtcdClient:
         request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.ENABLE, version=version)
         await self._call(endpoint, "Maintenance", "Downgrade", request, rpc.DowngradeResponse, timeout)
 
-    async def cancel_downgrade(self, endpoint: Endpoint, *, timeout: float = 5.0) -> None:
+    async def cancel_downgrade(self, endpoint: Endpoint, *, timeout: float = 2.0) -> None:
         """Disable the downgrade, if one is enabled.
 
         etcd 3.6 and 3.7 report success even if the request fails (downgradeCancel in server/etcdserver/v3_server.go).
-        Read the result from `status`.
+        Read the result from `status`. etcd 3.5 disables the downgrade but never responds (DowngradeInfoSet in
+        server/etcdserver/apply.go), so the call times out and succeeds when it is repeated.
         """
         request = rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL)
         try:

@@ -5,6 +5,7 @@ import pytest
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import ETCD_VERSION
 from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
+from model.simulator.operator import fault_positions
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations
 
@@ -51,7 +52,7 @@ def test_older_version_without_consent_changes_nothing() -> None:
     world.close()
 
 
-@pytest.mark.parametrize("downgraded", [0, 1, 2, 3])
+@pytest.mark.parametrize("downgraded", [0, 1, *(pytest.param(count, marks=pytest.mark.slow) for count in (2, 3))])
 @pytest.mark.parametrize(("newer", "older"), PAIRS)
 def test_downgrade_is_canceled_at_any_stage(newer: str, older: str, downgraded: int) -> None:
     world = steady_cluster(version=newer)
@@ -80,13 +81,13 @@ def test_member_is_replaced_during_downgrade(newer: str, older: str, downgraded:
 @pytest.mark.parametrize("fault", ["wipe", "cancel"])
 @pytest.mark.parametrize(("newer", "older"), PAIRS)
 def test_downgrade_survives_an_interruption_after_any_reconcile(newer: str, older: str, fault: str) -> None:
-    for reconciles in range(1, 100):
+    for reconciles in fault_positions("crash after"):
         world = steady_cluster(version=newer)
         request_downgrade(world, older)
         run(world, reconciles)
         is_complete = recorded_versions(world) == {older}
         if fault == "wipe":
-            world.wipe(f"a-{reconciles % 3}")
+            world.wipe(f"a-{reconciles // 2 % 3}")
         else:
             world.apply(spec(version=newer))
         check(world, world.spec.version)
@@ -103,6 +104,7 @@ def test_member_joins_although_3_5_hides_the_enabled_downgrade() -> None:
     check(world, "3.5.35")
 
 
+@pytest.mark.slow
 def test_upgrade_to_3_7_follows_a_canceled_downgrade_to_3_5() -> None:
     """The member that ran 3.5 has left an entry in all logs that 3.7 cannot replay."""
     world = steady_cluster(version="3.6.16")
@@ -134,6 +136,7 @@ def test_volumes_are_adopted_during_downgrade(downgraded: int) -> None:
     check(world, "3.6.16")
 
 
+@pytest.mark.slow
 def test_restored_cluster_starts_with_the_newer_version() -> None:
     world = steady_cluster()
     world.back_up("before")
