@@ -1,16 +1,17 @@
 """Which downgrades are allowed, when etcd's downgrade is enabled or disabled, and when a member may restart."""
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from etcd_operator.controllers.cluster.plan.common.steps import CancelDowngrade, EnableDowngrade
-from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem
+from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem, has_downgraded_member
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import make_desired, make_state, no_response, observation, with_answer, with_pod, with_spec
 from support.plans import only_step, plan_for
 from support.status import status_for
-from unit.controllers.cluster.plan.test_rollout import sync_objects
+from unit.controllers.cluster.plan.test_rollout import apply_next_plan, sync_objects
 from unit.controllers.cluster.state.test_upgrade import restart_with_new_uid
 
 CONSENT = {"version": "3.6.16", "allowDowngradeTo": "3.6"}
@@ -47,7 +48,7 @@ def describe(observed: Observation, condition_type: str = "Progressing") -> str:
         ({**CONSENT, "storage": {"medium": "Memory"}}, "in-memory members"),
     ],
 )
-def test_unsupported_downgrade_is_rejected(fields: dict[str, object], advice: str) -> None:
+def test_unsupported_downgrade_is_rejected(fields: dict[str, Any], advice: str) -> None:
     assert advice in (downgrade_problem("3.7.3", make_desired(**fields).spec) or "")
 
 
@@ -86,16 +87,14 @@ def test_member_with_newer_storage_keeps_its_version() -> None:
     started = sync_objects(restart_with_new_uid(reporting(requested()), "a-1"))
     assert only_step(started).reason.startswith("Member a-2 restarts next.")
     late = reporting(started, "a-2", storage="3.7.0")
-    assert make_state(sync_objects(late)).desired.member_record("a-2").revision in (
-        "",
-        make_state(late).desired.revision,
-    )
+    assert not only_step(late).reason.startswith("Member a-2 restarts next.")
 
 
 def test_assigned_member_returns_if_etcd_has_raised_its_version() -> None:
-    assigned = sync_objects(reporting(requested()))
-    assert make_state(assigned).desired.is_rolling_out
-    assert not make_state(reporting(assigned, storage="3.7.0", target=None)).desired.is_rolling_out
+    assigned = apply_next_plan(reporting(requested()))
+    assert has_downgraded_member(make_state(assigned).desired)
+    raised = apply_next_plan(sync_objects(reporting(assigned, storage="3.7.0", target=None)))
+    assert not has_downgraded_member(make_state(raised).desired)
 
 
 def test_downgrade_that_the_spec_does_not_request_is_disabled() -> None:
