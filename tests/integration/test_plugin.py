@@ -140,6 +140,20 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
 
 
 @pytest.mark.slow
+def test_downgrade_is_requested_and_canceled(plugin: Plugin, kubectl: Kubectl) -> None:
+    def requested() -> tuple[str, str | None]:
+        spec = json.loads(stored(kubectl))["items"][0]["spec"]
+        return spec["version"], spec.get("allowDowngradeTo")
+
+    assert "Pass --yes" in plugin.try_run("downgrade", "a", "--to", "3.6.16").stderr
+    assert requested() == ("3.7.3", None)
+    plugin.run("downgrade", "a", "--to", "3.6.16", "--yes")
+    assert requested() == ("3.6.16", "3.6")
+    plugin.run("downgrade", "a", "--cancel")
+    assert requested() == ("3.7.3", None)
+
+
+@pytest.mark.slow
 def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl) -> None:
     command = ("rotate-ca", "a", "--ca", "client", "--force", "--yes")
     assert_one_line_error(plugin.try_run(*command), "has no client CA rotation")
