@@ -356,16 +356,43 @@ spec:
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                                   default: ''
                         name:
-                          description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
-                            and NAME.ID.db.zst.
+                          description: |-
+                            Name of the EtcdBackup that created the backup.
+
+                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                decryption:
+                  description: Private keys, which an encrypted backup requires. A change has no effect after the
+                    phase Staging has begun.
+                  type: object
+                  required:
+                    - identityRef
+                  properties:
+                    identityRef:
+                      description: |-
+                        Secret with the private key of one of the backup's recipients.
+
+                        Each value in the Secret can be a file from age-keygen. The Secret can have up to 32 private keys.
+                      type: object
+                      required:
+                        - name
+                      x-kubernetes-validations:
+                        - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                          rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                      properties:
+                        name:
+                          description: Name of the object.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                 safetySnapshot:
-                  description: Whether to back up the current data to the same store first, if etcd still responds.
-                    If that snapshot cannot be taken, change this field to false to continue. It does not apply
-                    to newCluster, which has no current data.
+                  description: |-
+                    Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
+
+                    The snapshot is encrypted for the recipients of the source EtcdBackup. If there are none, it is encrypted for the keys in spec.decryption, or else for the recipients of a schedule of the cluster.
                   type: boolean
                   default: true
                 rollback:
@@ -628,8 +655,10 @@ spec:
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                         name:
-                          description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
-                            and NAME.ID.db.zst.
+                          description: |-
+                            Name of the EtcdBackup that created the backup.
+
+                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -656,6 +685,14 @@ spec:
                     snapshotBytes:
                       description: Uncompressed size of the snapshot in bytes, if known.
                       type: integer
+                    recipients:
+                      description: Public keys that the backup is encrypted for, if it is known to be encrypted.
+                      type: array
+                      maxItems: 32
+                      items:
+                        type: string
+                        maxLength: 512
+                      x-kubernetes-list-type: atomic
                 safetySnapshot:
                   description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
                   type: string

@@ -592,6 +592,11 @@ spec:
       jsonPath: .status.warning
       name: Warning
       type: string
+    - description: Whether a restore needs a private key
+      jsonPath: .status.encrypted
+      name: Encrypted
+      priority: 1
+      type: string
     - description: Time taken
       jsonPath: .status.duration
       name: Duration
@@ -648,6 +653,55 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              encryption:
+                description: Encrypts the backup before it leaves its pod. If omitted, the backup is not encrypted.
+                  Immutable.
+                properties:
+                  identityRef:
+                    description: 'Secret with the private key of a recipient, for the test restore. Set it only
+                      if verify is Restore.
+
+
+                      Each value in the Secret can be a file from age-keygen. Restores do not use this field.'
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                      rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                  recipients:
+                    description: 'Public keys from age-keygen, which start with age1. The private key of any one
+                      of them decrypts the backup.
+
+
+                      Keep the private keys outside this Kubernetes cluster. Without them, the backup cannot be
+                      restored.'
+                    items:
+                      maxLength: 4096
+                      type: string
+                    maxItems: 32
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - recipients
+                type: object
+                x-kubernetes-validations:
+                - message: recipients must be public keys, but one is a private key. Print its public key with age-keygen
+                    -y FILE. Replace the private key if others can read this manifest
+                  rule: '!self.recipients.exists(key, key.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY''))'
+                - message: each recipient must be one age X25519 public key, which starts with age1 and has 62 characters.
+                    Print it with age-keygen -y FILE. SSH, plugin and post-quantum keys are not supported
+                  rule: self.recipients.all(key, key.matches('^age1[02-9ac-hj-np-z]{58}$|(?i)AGE-SECRET-KEY-|PRIVATE
+                    KEY'))
+                - message: 'is immutable: create another EtcdBackup instead'
+                  rule: self == oldSelf
               podTemplate:
                 description: 'Customizations for the pods that save and delete the backup.
 
@@ -942,6 +996,17 @@ spec:
             - clusterRef
             - store
             type: object
+            x-kubernetes-validations:
+            - fieldPath: .encryption
+              message: 'is immutable: create another EtcdBackup instead'
+              rule: has(self.encryption) == has(oldSelf.encryption)
+            - fieldPath: .encryption.identityRef
+              message: is required if verify is Restore, because the test restore decrypts the backup. Set it, or
+                use Checksum
+              rule: '!has(self.encryption) || self.verify != ''Restore'' || has(self.encryption.identityRef)'
+            - fieldPath: .encryption.identityRef
+              message: 'has no effect unless verify is Restore. Remove it: a backup needs only public keys'
+              rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
           status:
             description: Observed state of the backup.
             properties:
@@ -1004,6 +1069,9 @@ spec:
                 description: Duration of the backup, from the first byte to the end of verification.
                 maxLength: 512
                 type: string
+              encrypted:
+                description: Whether the stored backup is encrypted for the recipients in spec.encryption.
+                type: boolean
               etcdVersion:
                 description: etcd version that produced the snapshot.
                 maxLength: 512
@@ -1213,6 +1281,53 @@ spec:
                 - Forbid
                 - Replace
                 type: string
+              encryption:
+                description: Encrypts new backups. Existing backups keep their recipients. If omitted, backups are
+                  not encrypted.
+                properties:
+                  identityRef:
+                    description: 'Secret with the private key of a recipient, for the test restore. Set it only
+                      if verify is Restore.
+
+
+                      Each value in the Secret can be a file from age-keygen. Restores do not use this field.'
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                      rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                  recipients:
+                    description: 'Public keys from age-keygen, which start with age1. The private key of any one
+                      of them decrypts the backup.
+
+
+                      Keep the private keys outside this Kubernetes cluster. Without them, the backup cannot be
+                      restored.'
+                    items:
+                      maxLength: 4096
+                      type: string
+                    maxItems: 32
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - recipients
+                type: object
+                x-kubernetes-validations:
+                - message: recipients must be public keys, but one is a private key. Print its public key with age-keygen
+                    -y FILE. Replace the private key if others can read this manifest
+                  rule: '!self.recipients.exists(key, key.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY''))'
+                - message: each recipient must be one age X25519 public key, which starts with age1 and has 62 characters.
+                    Print it with age-keygen -y FILE. SSH, plugin and post-quantum keys are not supported
+                  rule: self.recipients.all(key, key.matches('^age1[02-9ac-hj-np-z]{58}$|(?i)AGE-SECRET-KEY-|PRIVATE
+                    KEY'))
               maxBackupAge:
                 description: 'Maximum age of the latest successful backup. If exceeded, condition UpToDate is False
                   and a metric reports it.
@@ -1567,6 +1682,14 @@ spec:
             - schedule
             - store
             type: object
+            x-kubernetes-validations:
+            - fieldPath: .encryption.identityRef
+              message: is required if verify is Restore, because the test restore decrypts the backup. Set it, or
+                use Checksum
+              rule: '!has(self.encryption) || self.verify != ''Restore'' || has(self.encryption.identityRef)'
+            - fieldPath: .encryption.identityRef
+              message: 'has no effect unless verify is Restore. Remove it: a backup needs only public keys'
+              rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
           status:
             description: Observed state of the backup schedule.
             properties:
@@ -1658,8 +1781,8 @@ spec:
                 type: integer
               phase:
                 description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has a
-                  problem, or a backup is overdue. Suspended: spec.suspend is true. Invalid: spec.schedule or spec.timeZone
-                  must be corrected.'
+                  problem, or a backup is overdue. Suspended: spec.suspend is true. Invalid: spec.schedule, spec.timeZone
+                  or spec.encryption must be corrected.'
                 enum:
                 - Active
                 - Degraded
@@ -2357,6 +2480,31 @@ spec:
               bootstrap:
                 description: Initial data for a new cluster. If omitted, the cluster starts empty.
                 properties:
+                  decryption:
+                    description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
+                      this field and the Secret.
+                    properties:
+                      identityRef:
+                        description: 'Secret with the private key of one of the backup''s recipients.
+
+
+                          Each value in the Secret can be a file from age-keygen. The Secret can have up to 32 private
+                          keys.'
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                        x-kubernetes-validations:
+                        - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                          rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                    required:
+                    - identityRef
+                    type: object
                   from:
                     description: 'Backup that provides the initial data. If omitted, the cluster starts empty. Immutable
                       after bootstrap.
@@ -2381,8 +2529,11 @@ spec:
                         description: Location of a stored backup, for example one taken in another Kubernetes cluster.
                         properties:
                           name:
-                            description: Name of the EtcdBackup that created the backup. The stored objects are
-                              NAME.json and NAME.ID.db.zst.
+                            description: 'Name of the EtcdBackup that created the backup.
+
+
+                              The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the
+                              backup is encrypted.'
                             maxLength: 253
                             minLength: 1
                             pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -2591,6 +2742,11 @@ spec:
                     - message: must specify exactly one of location or backupRef
                       rule: '[has(self.location), has(self.backupRef)].exists_one(isSet, isSet)'
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .decryption
+                  message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name the
+                    backup
+                  rule: '!has(self.decryption) || has(self.from)'
               clients:
                 description: 'Applications that each receive a client certificate in a Secret, in this namespace
                   and in others that opt in.
@@ -4692,7 +4848,7 @@ spec:
                     - RolledBack
                     type: string
                   reason:
-                    description: 'Machine-readable cause of the Failed phase, such as BackupDamaged, BackupNotFound
+                    description: 'Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing
                       or RollbackFailed.
 
 
@@ -4911,6 +5067,31 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: self == oldSelf
+              decryption:
+                description: Private keys, which an encrypted backup requires. A change has no effect after the
+                  phase Staging has begun.
+                properties:
+                  identityRef:
+                    description: 'Secret with the private key of one of the backup''s recipients.
+
+
+                      Each value in the Secret can be a file from age-keygen. The Secret can have up to 32 private
+                      keys.'
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                      rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                required:
+                - identityRef
+                type: object
               from:
                 description: Backup to restore. Exactly one field must be set. Immutable.
                 properties:
@@ -4929,8 +5110,11 @@ spec:
                     description: Location of a stored backup, for example one taken in another Kubernetes cluster.
                     properties:
                       name:
-                        description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
-                          and NAME.ID.db.zst.
+                        description: 'Name of the EtcdBackup that created the backup.
+
+
+                          The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
+                          is encrypted.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -5188,9 +5372,13 @@ spec:
                 type: boolean
               safetySnapshot:
                 default: true
-                description: Whether to back up the current data to the same store first, if etcd still responds.
+                description: 'Whether to back up the current data to the same store first, if etcd still responds.
                   If that snapshot cannot be taken, change this field to false to continue. It does not apply to
                   newCluster, which has no current data.
+
+
+                  The snapshot is encrypted for the recipients of the source EtcdBackup. If there are none, it is
+                  encrypted for the keys in spec.decryption, or else for the recipients of a schedule of the cluster.'
                 type: boolean
             required:
             - from
@@ -5344,8 +5532,11 @@ spec:
                     description: Location of the backup.
                     properties:
                       name:
-                        description: Name of the EtcdBackup that created the backup. The stored objects are NAME.json
-                          and NAME.ID.db.zst.
+                        description: 'Name of the EtcdBackup that created the backup.
+
+
+                          The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
+                          is encrypted.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -5540,6 +5731,14 @@ spec:
                     - store
                     - name
                     type: object
+                  recipients:
+                    description: Public keys that the backup is encrypted for, if it is known to be encrypted.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
                   revision:
                     description: etcd revision of the backup, if known.
                     type: integer

@@ -92,6 +92,7 @@ nav:
       - Backup and recovery:
           - how-to/back-up.md
           - how-to/schedule-backups.md
+          - how-to/encrypt-backups.md
           - how-to/restore.md
           - how-to/roll-back.md
           - how-to/restore-new-cluster.md

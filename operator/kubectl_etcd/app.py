@@ -117,10 +117,16 @@ def backup(
     ctx: Context,
     name: Name,
     backup_name: Annotated[str | None, Option("--name", help="Name of the EtcdBackup. Default: generated.")] = None,
-    schedule: Annotated[str | None, Option(help="Use the store of this EtcdBackupSchedule.")] = None,
+    schedule: Annotated[str | None, Option(help="Use the store and recipients of this EtcdBackupSchedule.")] = None,
     claim: Annotated[str | None, Option(help="Store the backup on this PersistentVolumeClaim.")] = None,
     store: Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")] = None,
     verify: Annotated[Literal["None", "Checksum", "Restore"], Option(help="How to verify the backup.")] = "Checksum",
+    recipient: Annotated[
+        list[str] | None, Option(metavar="KEY", help="Encrypt for this age public key. Can be repeated.")
+    ] = None,
+    identity_secret: Annotated[
+        str | None, Option(metavar="SECRET", help="Secret with an age private key, for --verify Restore.")
+    ] = None,
     wait: Wait = False,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
@@ -128,7 +134,8 @@ def backup(
 ) -> None:
     """Take a backup now.
 
-    By default, the store is that of the cluster's schedule or, without a schedule, that of its latest backup.
+    By default, the store and the recipients are those of the cluster's schedule or, without a schedule, those of its
+    latest backup. With --claim or --store, the backup is encrypted only if you pass --recipient.
     """
     from kubectl_etcd.commands.backups import create_backup
 
@@ -136,7 +143,16 @@ def backup(
         raise BadParameter("Specify only one of --schedule, --claim and --store.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output)
     create_backup(
-        ctx.obj, name, options, backup_name=backup_name, schedule=schedule, claim=claim, file=store, verify=verify
+        ctx.obj,
+        name,
+        options,
+        backup_name=backup_name,
+        schedule=schedule,
+        claim=claim,
+        file=store,
+        verify=verify,
+        recipients=recipient or (),
+        identity_secret=identity_secret,
     )
 
 
@@ -167,6 +183,9 @@ def restore(
         str | None, Option("--name", help="Name of the EtcdRestore to create or to roll back.")
     ] = None,
     safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore.")] = True,
+    identity_secret: Annotated[
+        str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
+    ] = None,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = DEFAULT_TIMEOUT,
@@ -186,7 +205,13 @@ def restore(
         roll_back(ctx.obj, name, options, restore_name=restore_name)
     else:
         restore_backup(
-            ctx.obj, name, options, source=backup, restore_name=restore_name, safety_snapshot=safety_snapshot
+            ctx.obj,
+            name,
+            options,
+            source=backup,
+            restore_name=restore_name,
+            safety_snapshot=safety_snapshot,
+            identity_secret=identity_secret,
         )
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import subprocess
 import tarfile
 from collections.abc import Iterator
@@ -21,6 +22,7 @@ from integration.kubectl import Kubectl
 from integration.support import MakeUser
 from localcluster.build.artifacts import ensure_kubeadm, ensure_kubectl
 from localcluster.progress import Progress
+from support.encryption import RECIPIENT
 from support.plugin import condition, healthy_status, lost_quorum_status
 
 
@@ -119,6 +121,16 @@ async def test_status_and_report_name_what_is_forbidden(plugin: Plugin, make_use
     viewer.run("report", "a", "--file", tmp_path / "report")
     with tarfile.open(tmp_path / "report") as tar:
         assert {Path(name).name for name in tar.getnames()} == {"etcdcluster.yaml", "version.yaml", "errors.txt"}
+
+
+@pytest.mark.slow
+def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, kubectl: Kubectl) -> None:
+    plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--recipient", RECIPIENT)
+    set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
+    assert RECIPIENT in plugin.run("backup", "a", "--dry-run")
+    assert re.search(r"ENCRYPTED.*\n.* yes ", plugin.run("backups", "a"))
+    assert "Pass --identity-secret" in plugin.try_run("restore", "a", "--latest", "--yes").stderr
+    assert "name: age-keys" in plugin.run("restore", "a", "--latest", "--identity-secret", "age-keys", "--dry-run")
 
 
 @pytest.mark.slow

@@ -64,6 +64,17 @@ def promtool(progress: Progress) -> Path:
     return entry("promtool", "debian", extract) / program
 
 
+def age_and_zstd(progress: Progress) -> Path:
+    """Return a directory with Debian's age, age-keygen and zstd."""
+
+    def extract(target: Path) -> None:
+        with progress.step("Downloading age and zstd from Debian", estimate=5):
+            for package in ("age", "zstd"):
+                debian.unpack(package, target)
+
+    return entry("age-and-zstd", "debian", extract) / "usr" / "bin"
+
+
 def patroni(progress: Progress) -> Path:
     """Return a directory for PYTHONPATH with Patroni and its dependencies, for the running Python version."""
     # Patroni's etcd client imports a PostgreSQL driver.

@@ -16,10 +16,12 @@ from etcd_operator.api.base import (
     KindInfo,
     LocalObjectReference,
     ObjectMeta,
+    Rule,
     Time,
 )
 from etcd_operator.api.cel import immutable
 from etcd_operator.api.cluster.resources import ResourceRequirements
+from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
 from etcd_operator.api.shards import ShardStatus
@@ -34,10 +36,17 @@ Verification = Literal["None", "Checksum", "Restore"]
 class EtcdBackupSpec(ApiModel):
     """Desired state of the backup."""
 
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule("has(self.encryption) == has(oldSelf.encryption)", _IMMUTABLE.message, field_path=".encryption"),
+        *TEST_RESTORE_RULES,
+    )
+
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to back up, in the same namespace. Immutable."""
     store: Annotated[Store, _IMMUTABLE]
     """Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable."""
+    encryption: Annotated[Encryption, _IMMUTABLE] | None = None
+    """Encrypts the backup before it leaves its pod. If omitted, the backup is not encrypted. Immutable."""
     verify: Annotated[Verification, _IMMUTABLE] = "Checksum"
     """How the backup is verified. Immutable.
 
@@ -66,6 +75,11 @@ class EtcdBackupSpec(ApiModel):
         """The backup's own settings for its pods."""
         return HelperSpec(resources=self.resources, pod_template=self.pod_template)
 
+    @property
+    def recipients(self) -> tuple[str, ...]:
+        """The public keys that the backup is encrypted for. Empty without encryption."""
+        return self.encryption.recipients if self.encryption else ()
+
 
 class EtcdBackupStatus(ApiModel):
     """Observed state of the backup."""
@@ -86,6 +100,8 @@ class EtcdBackupStatus(ApiModel):
     """etcd revision at the start of the snapshot. The backup contains all writes up to this revision."""
     verified: Verification | None = None
     """Verification that the backup passed. See spec.verify."""
+    encrypted: bool | None = None
+    """Whether the stored backup is encrypted for the recipients in spec.encryption."""
     warning: Literal["Corrupt", "WithoutQuorum"] | None = None
     """Reason why a complete backup may be unreliable. Corrupt: etcd reported that the data differs between members.
     WithoutQuorum: the cluster had no quorum, so the latest writes may be missing.
@@ -135,6 +151,7 @@ class EtcdBackup(ApiModel):
             Column("Revision", "integer", ".status.revision", "etcd revision"),
             Column("Verified", "string", ".status.verified", "Verification that passed"),
             Column("Warning", "string", ".status.warning", "Why it may be unreliable"),
+            Column("Encrypted", "string", ".status.encrypted", "Whether a restore needs a private key", wide=True),
             Column("Duration", "string", ".status.duration", "Time taken", wide=True),
             AGE_COLUMN,
             MESSAGE_COLUMN,

@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.cel import exactly_one_of, immutable
+from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
 from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.store import BackupLocation
@@ -106,9 +107,14 @@ class EtcdRestoreSpec(ApiModel):
     """EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore does not delete it."""
     from_: Annotated[RestoreFrom, Field(alias="from")]
     """Backup to restore. Exactly one field must be set. Immutable."""
+    decryption: Decryption | None = None
+    """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
     """Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be
     taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
+
+    The snapshot is encrypted for the recipients of the source EtcdBackup. If there are none, it is encrypted for the
+    keys in spec.decryption, or else for the recipients of a schedule of the cluster.
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
@@ -131,6 +137,8 @@ class RestoreSource(ApiModel):
     """etcd version that produced the snapshot, if known."""
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot in bytes, if known."""
+    recipients: Annotated[tuple[ShortText, ...], Truncated(MAX_RECIPIENTS)] | None = None
+    """Public keys that the backup is encrypted for, if it is known to be encrypted."""
 
 
 class EtcdRestoreStatus(ApiModel):

@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
+from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import PodTemplate, UserPodTemplate
 from etcd_operator.api.shards import ShardStatus
@@ -70,6 +71,8 @@ class Retention(ApiModel):
 class EtcdBackupScheduleSpec(ApiModel):
     """Desired state of the backup schedule."""
 
+    rules: ClassVar[tuple[Rule, ...]] = TEST_RESTORE_RULES
+
     cluster_ref: Annotated[
         LocalObjectReference,
         immutable("retention would delete the backups of the previous cluster. Create another schedule"),
@@ -95,6 +98,8 @@ class EtcdBackupScheduleSpec(ApiModel):
     """IANA name of the time zone for the schedule, such as Europe/Berlin."""
     store: Store
     """Storage for the backups."""
+    encryption: Encryption | None = None
+    """Encrypts new backups. Existing backups keep their recipients. If omitted, backups are not encrypted."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
     """How backups are verified. Checksum reads each backup back and compares it. Restore also runs a test restore."""
     concurrency_policy: Literal["Allow", "Forbid", "Replace"] = "Forbid"
@@ -148,7 +153,8 @@ class EtcdBackupScheduleStatus(ApiModel):
     """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, or a backup is
-    overdue. Suspended: spec.suspend is true. Invalid: spec.schedule or spec.timeZone must be corrected.
+    overdue. Suspended: spec.suspend is true. Invalid: spec.schedule, spec.timeZone or spec.encryption must be
+    corrected.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""

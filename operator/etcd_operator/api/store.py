@@ -131,4 +131,7 @@ class BackupLocation(ApiModel):
     store: Store
     """Storage that contains the backup."""
     name: BackupName
-    """Name of the EtcdBackup that created the backup. The stored objects are NAME.json and NAME.ID.db.zst."""
+    """Name of the EtcdBackup that created the backup.
+
+    The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
+    """

@@ -1,6 +1,7 @@
 """`kubectl etcd backup`, `backups` and `restore`."""
 
 import json
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -20,7 +21,15 @@ from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
-from kubectl_etcd.model.backups import backup_table, default_store, generated_name, latest_backup, taken_at
+from kubectl_etcd.model.backups import (
+    backup_table,
+    choose_decryption,
+    choose_encryption,
+    default_template,
+    generated_name,
+    latest_backup,
+    taken_at,
+)
 
 
 def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, output: Output | None) -> None:
@@ -50,20 +59,32 @@ def create_backup(
     claim: str | None,
     file: Path | None,
     verify: Verification,
+    recipients: Sequence[str],
+    identity_secret: str | None,
 ) -> None:
     objects.get_manifest(kubectl, EtcdCluster, name)
+    inherited = None
     if file:
         store = _read_store(file)
     elif claim:
         store = {"volume": {"claimName": claim}}
-    elif schedule:
-        store = as_json(objects.get(kubectl, EtcdBackupSchedule, schedule).spec.store)
     else:
-        schedules = objects.list_for(kubectl, EtcdBackupSchedule, name)
-        store = as_json(default_store(schedules, objects.list_for(kubectl, EtcdBackup, name)))
-    manifest = _manifest("EtcdBackup", backup_name, name, {"store": store, "verify": verify})
+        template = _find_template(kubectl, name, schedule)
+        store = as_json(template.spec.store)
+        inherited = template.spec.encryption
+    spec: Manifest = {"store": store, "verify": verify}
+    if encryption := choose_encryption(inherited, recipients, identity_secret, verify):
+        spec["encryption"] = encryption
+    manifest = _manifest("EtcdBackup", backup_name, name, spec)
     result = changes.create(kubectl, manifest, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdBackup, result, options, verb="created", check=progress.backup_progress)
+
+
+def _find_template(kubectl: Kubectl, cluster: str, schedule: str | None) -> EtcdBackupSchedule | EtcdBackup:
+    if schedule:
+        return objects.get(kubectl, EtcdBackupSchedule, schedule)
+    schedules = objects.list_for(kubectl, EtcdBackupSchedule, cluster)
+    return default_template(schedules, objects.list_for(kubectl, EtcdBackup, cluster))
 
 
 def _read_store(file: Path) -> Manifest:
@@ -86,6 +107,7 @@ def restore_backup(
     source: str | None,
     restore_name: str | None,
     safety_snapshot: bool,
+    identity_secret: str | None,
 ) -> None:
     """Restore the EtcdBackup named `source`, or the latest one if `source` is None."""
     cluster = changes.get_active_cluster(kubectl, name)
@@ -95,13 +117,16 @@ def restore_backup(
             "Create an EtcdRestore with spec.newCluster instead."
         )
     backup = _choose_backup(kubectl, name, source)
+    decryption = choose_decryption(backup, identity_secret)
     # Repeating the command after a timeout must not queue a second restore.
     for other in objects.list_for(kubectl, EtcdRestore, name):
         if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. Wait for it, or delete it first.")
     effects = consequences.of_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, effects, options)
-    spec = {"from": {"backupRef": {"name": backup.metadata.name}}, "safetySnapshot": safety_snapshot}
+    spec: Manifest = {"from": {"backupRef": {"name": backup.metadata.name}}, "safetySnapshot": safety_snapshot}
+    if decryption:
+        spec["decryption"] = decryption
     result = changes.create(kubectl, _manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 

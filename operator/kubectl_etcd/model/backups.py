@@ -5,11 +5,13 @@ from datetime import UTC, datetime
 
 from rich.table import Table
 
-from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.backup import EtcdBackup, Verification
+from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.restore import MAX_RESTORE_NAME_LENGTH, SAFETY_SNAPSHOT_LABEL
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.api.store import Store
+from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import duration, phase_text, table
 
@@ -31,18 +33,57 @@ def latest_backup(backups: Iterable[EtcdBackup]) -> EtcdBackup | None:
     return max(usable, key=taken_at, default=None)
 
 
-def default_store(schedules: Sequence[EtcdBackupSchedule], backups: Iterable[EtcdBackup]) -> Store:
-    """Return the store that a cluster already uses. Raises `CommandError` if there is none, or more than one."""
-    if any(schedule.spec.store != schedules[0].spec.store for schedule in schedules):
+def default_template(
+    schedules: Sequence[EtcdBackupSchedule], backups: Iterable[EtcdBackup]
+) -> EtcdBackupSchedule | EtcdBackup:
+    """Return the object whose store and encryption a new backup uses. Raises `CommandError` unless that is clear."""
+    if len({(schedule.spec.store, _recipients(schedule)) for schedule in schedules}) > 1:
         names = ", ".join(schedule.metadata.name for schedule in schedules)
-        raise CommandError(f"The schedules {names} use different stores. Choose one with --schedule.")
+        raise CommandError(f"The schedules {names} use different stores or recipients. Choose one with --schedule.")
     source = schedules[0] if schedules else latest_backup(backups)
     if source is None:
         raise CommandError(
             "The cluster has no schedule or completed backup to take the store from. "
             "Pass --claim or --store, or use kubectl etcd snapshot to download a local copy."
         )
-    return source.spec.store
+    return source
+
+
+def _recipients(schedule: EtcdBackupSchedule) -> frozenset[str]:
+    return frozenset(schedule.spec.encryption.recipients if schedule.spec.encryption else ())
+
+
+def choose_encryption(
+    inherited: Encryption | None, recipients: Sequence[str], identity_secret: str | None, verify: Verification
+) -> Manifest | None:
+    """Return spec.encryption for a new backup. The flags take precedence over `inherited`. Raises `CommandError`."""
+    if describe_invalid_recipient(recipients):  # The value is not quoted, because it may be a private key.
+        raise CommandError("Each --recipient must be an age public key. Print it with age-keygen -y FILE.")
+    recipients = recipients or (inherited.recipients if inherited else ())
+    if identity_secret and not (recipients and verify == "Restore"):
+        raise CommandError("--identity-secret applies only to an encrypted backup with --verify Restore. Remove it.")
+    if not recipients:
+        return None
+    if verify != "Restore":
+        return {"recipients": list(recipients)}
+    return {"recipients": list(recipients), "identityRef": _identity_reference(inherited, identity_secret)}
+
+
+def choose_decryption(backup: EtcdBackup, identity_secret: str | None) -> Manifest | None:
+    """Return spec.decryption for a restore of the backup. Raises `CommandError` if it lacks a required Secret."""
+    if backup.spec.encryption is None and not identity_secret:
+        return None
+    return {"identityRef": _identity_reference(backup.spec.encryption, identity_secret)}
+
+
+def _identity_reference(encryption: Encryption | None, identity_secret: str | None) -> Manifest:
+    if identity_secret:
+        return {"name": identity_secret}
+    if encryption and encryption.identity_ref:
+        return {"name": encryption.identity_ref.name}
+    raise CommandError(
+        "The backup is encrypted. Pass --identity-secret with the name of a Secret with its private key."
+    )
 
 
 def generated_name(cluster: str, now: datetime) -> str:
@@ -52,7 +93,7 @@ def generated_name(cluster: str, now: datetime) -> str:
 
 
 def backup_table(backups: Iterable[EtcdBackup], now: datetime, *, all_namespaces: bool) -> Table:
-    headers = ["NAMESPACE", "NAME", "CLUSTER", "STATUS", "SIZE", "REVISION", "VERIFIED", "AGE", "NOTE"]
+    headers = ["NAMESPACE", "NAME", "CLUSTER", "STATUS", "SIZE", "REVISION", "VERIFIED", "ENCRYPTED", "AGE", "NOTE"]
     rows = [
         [
             backup.metadata.namespace,
@@ -62,6 +103,7 @@ def backup_table(backups: Iterable[EtcdBackup], now: datetime, *, all_namespaces
             backup.status.size,
             backup.status.revision,
             backup.status.verified,
+            "yes" if backup.spec.encryption else "no",
             duration(now - taken_at(backup)),
             _note(backup),
         ]

@@ -16,6 +16,7 @@ _KEPT_ANNOTATIONS = (f"{GROUP}/", "pv.kubernetes.io/", "volume.kubernetes.io/", 
 _CREDENTIALS = (
     # The end is missing if a message was truncated.
     re.compile(r"()-----BEGIN [A-Z ]*PRIVATE KEY-----[\w\s+/=\\]*(?:-----END [A-Z ]*PRIVATE KEY-----)?"),
+    re.compile(r"(?i)(AGE-SECRET-KEY-)[\w-]{2,}"),
     re.compile(r"(://)[^/\s:@\"]+:[^/\s@\"]+(?=@)"),
     re.compile(r"(?i)(\bBearer )[\w.~+/=-]+"),
     re.compile(r"(?i)((?:\bsig|signature|credential|token|password|secret|access_?key|accountkey)=)[^\s&\"'\\]+"),

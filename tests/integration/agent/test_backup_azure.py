@@ -11,11 +11,12 @@ import pytest
 from etcd_operator.agent.backup.compare import compare
 from etcd_operator.agent.store.backends import UPLOAD_PART_BYTES, BackupStore, open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError
-from etcd_operator.core.helper.protocol import EXIT_RETRYABLE, TASK_VARIABLE, UID_VARIABLE
+from etcd_operator.core.helper.protocol import EXIT_RETRYABLE, TASK_VARIABLE, UID_VARIABLE, data_name
 from integration.agent.test_backup_programs import MIB, environment, run, save_task
 from integration.agent.test_backup_verification import run_restored_etcd
 from integration.azurite import ACCOUNT, ACCOUNT_KEY, CONTAINER, run_azurite
 from integration.etcd_processes import LocalEtcd, local_etcd
+from support.encryption import KEY_FILE, RECIPIENT, identity_environment
 
 pytestmark = pytest.mark.slow
 
@@ -50,11 +51,15 @@ def store_environment(
     return environment({"azure": azure}, name, folder, {KEY_VARIABLE: key, UID_VARIABLE: "uid"}, b"")
 
 
-async def test_backup_is_saved_verified_fetched_and_deleted(etcd: LocalEtcd, endpoint: str, store: BackupStore) -> None:
+@pytest.mark.parametrize("recipients", [(), (RECIPIENT,)], ids=["plain", "encrypted"])
+async def test_backup_is_saved_verified_fetched_and_deleted(
+    etcd: LocalEtcd, endpoint: str, store: BackupStore, recipients: tuple[str, ...]
+) -> None:
     for number in range(14):
         await etcd.client.put(etcd.endpoint("m0"), f"{number}".encode(), os.urandom(MIB), timeout=20)
     environ = store_environment(endpoint, "whole", etcd.folder)
-    environ[TASK_VARIABLE] = await save_task(etcd, "whole", "uid", verify="Restore")
+    environ[TASK_VARIABLE] = await save_task(etcd, "whole", "uid", verify="Restore", recipients=recipients)
+    environ |= identity_environment(etcd.folder, KEY_FILE)
     result, snapshot = etcd.folder / "result.json", etcd.folder / "snapshot.db"
 
     saved = (await run("save", environ, result)).done
@@ -69,7 +74,7 @@ async def test_backup_is_saved_verified_fetched_and_deleted(etcd: LocalEtcd, end
     assert (await run("remove", environ, result)).done == {"deleted": True}
     assert await store.get("whole.json") is None
     with pytest.raises(ObjectNotFoundError):
-        await anext(store.read("whole.uid.db.zst"))
+        await anext(store.read(data_name("whole", "uid", encrypted=bool(recipients))))
     assert (await run("remove", environ, result)).done == {"deleted": True}
 
 

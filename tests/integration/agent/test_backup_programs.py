@@ -84,7 +84,7 @@ def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequ
     return ProgramResult(code=done.returncode, output=json.loads(result.read_text()), peak_mib=int(peak[1]))
 
 
-async def save_task(etcd: LocalEtcd, name: str, uid: str, *, verify: str) -> str:
+async def save_task(etcd: LocalEtcd, name: str, uid: str, *, verify: str, recipients: Sequence[str] = ()) -> str:
     """Write the client certificate files, and return the JSON task of the save program."""
     certificate = etcd.folder / "client"
     certificate.mkdir(exist_ok=True)
@@ -100,6 +100,7 @@ async def save_task(etcd: LocalEtcd, name: str, uid: str, *, verify: str) -> str
         "endpoints": {member_name: member.client_address for member_name, member in etcd.members.items()},
         "certificate": str(certificate),
         "verify": verify,
+        "recipients": recipients,
     }
     return json.dumps(task)
 

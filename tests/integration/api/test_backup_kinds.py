@@ -11,6 +11,7 @@ import pytest
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Invalid
 from integration.kubectl import Kubectl, assert_rejected
+from support.encryption import IDENTITY, KEY_FILE, OTHER_RECIPIENT, RECIPIENT
 
 Manifest = dict[str, Any]
 STORE = {"s3": {"bucket": "etcd", "prefix": "a/"}}
@@ -198,3 +199,54 @@ async def test_misspelled_field_of_new_cluster_is_not_dropped(kube: Kube, namesp
     manifest["metadata"]["namespace"] = namespace
     with pytest.raises(Invalid, match=r"spec\.storage\.storageClass"):
         await kube.create(manifest)
+
+
+ENCRYPTION = {"recipients": [RECIPIENT]}
+NOT_A_PUBLIC_KEY = "must be one age X25519 public key"
+
+
+def backup(name: str = "a", /, **spec: Any) -> Manifest:
+    return _object("EtcdBackup", name, {**CLUSTER_REF, "store": STORE, **spec})
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        ({"encryption": {"recipients": [RECIPIENT, IDENTITY, IDENTITY]}}, "one is a private key"),
+        ({"encryption": {"recipients": [KEY_FILE]}}, "one is a private key"),
+        ({"encryption": {"recipients": [IDENTITY.lower()]}}, "one is a private key"),
+        ({"encryption": {"recipients": [IDENTITY[15:]]}}, NOT_A_PUBLIC_KEY),
+        ({"encryption": {"recipients": [RECIPIENT[:-1]]}}, NOT_A_PUBLIC_KEY),
+        ({"encryption": {"recipients": [f"{RECIPIENT}\n"]}}, NOT_A_PUBLIC_KEY),
+        ({"encryption": {"recipients": ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5"]}}, NOT_A_PUBLIC_KEY),
+        ({"encryption": {"recipients": IDENTITY}}, "must be of type array"),
+        ({"encryption": {"recipients": []}}, "at least 1 items"),
+        ({"encryption": ENCRYPTION, "verify": "Restore"}, "is required if verify is Restore"),
+        ({"encryption": {**ENCRYPTION, "identityRef": {"name": "key"}}}, "has no effect unless verify is Restore"),
+        ({"encryption": {**ENCRYPTION, "identityRef": {"name": IDENTITY}}, "verify": "Restore"}, "is a private key"),
+    ],
+)
+def test_invalid_encryption_is_rejected_without_quoting_a_key(kubectl: Kubectl, spec: Manifest, message: str) -> None:
+    for manifest in (backup(**spec), schedule(**spec)):
+        result = kubectl.apply(manifest)
+        assert result.returncode != 0
+        assert "spec.encryption" in result.stderr
+        assert message in result.stderr
+        assert IDENTITY[16:] not in result.stderr.upper()
+
+
+def test_invalid_decryption_is_rejected(kubectl: Kubectl) -> None:
+    result = kubectl.apply(restore(decryption={"identityRef": {"name": IDENTITY}}))
+    assert_rejected(result, "spec.decryption.identityRef", "is a private key")
+    assert IDENTITY not in result.stderr
+    cluster = _object("EtcdCluster", "a", {"bootstrap": {"decryption": {"identityRef": {"name": "key"}}}})
+    assert_rejected(kubectl.apply(cluster), "spec.bootstrap.decryption", "the cluster would start empty")
+
+
+def test_encryption_of_a_backup_is_immutable(kubectl: Kubectl) -> None:
+    kubectl.ok("apply", "-f", "-", stdin=backup("plain"))
+    kubectl.ok("apply", "-f", "-", stdin=backup("encrypted", encryption=ENCRYPTION))
+    rotated = backup("encrypted", encryption={"recipients": [OTHER_RECIPIENT]})
+    for manifest in (backup("plain", encryption=ENCRYPTION), backup("encrypted"), rotated):
+        assert_rejected(kubectl.apply(manifest), "spec.encryption", "is immutable")
+    kubectl.ok("delete", "etcdbackup", "plain", "encrypted", "--wait=false")

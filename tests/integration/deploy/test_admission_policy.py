@@ -19,6 +19,7 @@ from etcd_operator.core.kube.names import INHERITED_SETTINGS, RESTORE, Manifest
 from integration.api_server import ApiServer
 from integration.kubectl import Kubectl
 from integration.support import grant, open_kube, until
+from support.encryption import OTHER_RECIPIENT, RECIPIENT
 from support.merge_patch import merged
 
 POLICY = {
@@ -77,6 +78,15 @@ def with_store(**store: Any) -> Iterator[Manifest]:
     yield resource("EtcdCluster", bootstrap=source)
 
 
+def with_identity(secret: Manifest) -> Iterator[Manifest]:
+    keys = {"identityRef": secret}
+    for kind in ("EtcdBackup", "EtcdBackupSchedule"):
+        yield resource(kind, verify="Restore", encryption={"recipients": [RECIPIENT], **keys})
+    yield resource("EtcdRestore", decryption=keys)
+    yield resource("EtcdRestore", clusterRef=None, newCluster={"name": "b"}, decryption=keys)
+    yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}, "decryption": keys})
+
+
 def with_tls(**tls: Any) -> Iterator[Manifest]:
     for side in ("peer", "client"):
         yield from with_cluster_spec(tls={side: tls})
@@ -116,6 +126,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
         yield "ServiceAccount admin", with_store(**{kind: {**required, "serviceAccountName": "admin"}})
         yield "Secret theirs", with_store(**{kind: {**required, "credentialsRef": THEIRS}})
     yield "Secret theirs", with_store(s3={**STORE["s3"], "caRef": THEIRS})
+    yield "Secret theirs", with_identity(THEIRS)
     yield "PersistentVolumeClaim", with_store(volume={"claimName": "data-theirs-0"})
     yield "Secret theirs", with_tls(mode="Provided", secretRef=THEIRS)
     yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=THEIRS)
@@ -145,6 +156,7 @@ def allowed_objects() -> Iterator[Manifest]:
         yield from with_image(image)
     yield from with_store(s3={**STORE["s3"], "caRef": MINE, "serviceAccountName": "backup"})
     yield from with_store(volume={"claimName": "mine"})
+    yield from with_identity(MINE)
     yield from with_tls(mode="Provided", secretRef=MINE)
     yield from with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=MINE)
     yield from with_cluster_spec(clients=[{"name": "web"}], options={"extra": {"log-level": "debug"}})
@@ -276,6 +288,21 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {"store": {"s3": {"bucket": "b", "credentialsRef": THEIRS}}},
             {"spec": {"suspend": True}},
             {"spec": {"store": {"s3": {"endpoint": "https://attacker.example"}}}},
+        ),
+        *(
+            (
+                "EtcdBackupSchedule",
+                {"clusterRef": THEIRS, "encryption": {"recipients": [RECIPIENT]}},
+                {"spec": {"suspend": True}},
+                {"spec": {"encryption": encryption}},
+            )
+            for encryption in (None, {"recipients": [RECIPIENT, OTHER_RECIPIENT]})
+        ),
+        (
+            "EtcdCluster",
+            {"bootstrap": {"from": {"backupRef": MINE}, "decryption": {"identityRef": THEIRS}}},
+            {"spec": {"bootstrap": {"decryption": None}}},
+            {"spec": {"bootstrap": {"from": {"backupRef": THEIRS}}}},
         ),
         (
             "ApiServerBinding",

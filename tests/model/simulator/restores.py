@@ -24,6 +24,8 @@ class Backup:
     entries: tuple[str, ...]
     revision: int
     auth_enabled: bool = False
+    #: The Secret with the private key, or "" if the backup is not encrypted.
+    identity_secret: str = ""
 
 
 @dataclass
@@ -64,6 +66,10 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             _finish_pod(pod, "Failed", 1, error, clock())
             return
         backup = backups.by_name[name]
+        if backup.identity_secret and backup.identity_secret not in _secrets_of_first_container(pod):
+            error = agent_error("No private key matches.", retryable=False, code="DecryptionKeyMissing")
+            _finish_pod(pod, "Failed", 1, error, clock())
+            return
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
         result |= {"etcd_version": "3.7.3", "snapshot_sha256": name}
     else:
@@ -83,6 +89,12 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
     )
     volume.directories[path] = _restore_directory(flags, backup, etcd)
     _finish_pod(pod, "Succeeded", 0, agent_result(result), clock())
+
+
+def _secrets_of_first_container(pod: Manifest) -> set[str]:
+    mounted = {mount["name"] for mount in pod["spec"]["initContainers"][0]["volumeMounts"]}
+    volumes = (volume for volume in pod["spec"]["volumes"] if volume["name"] in mounted)
+    return {volume["secret"]["secretName"] for volume in volumes if "secret" in volume}
 
 
 def _old_data(command: list[str], volume: Volume, etcd: Etcd) -> Data | None:

@@ -8,7 +8,7 @@ from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
-from kubectl_etcd.model.backups import default_store, latest_backup
+from kubectl_etcd.model.backups import default_template, latest_backup
 from kubectl_etcd.model.members import candidate_pods, etcdctl_command
 from support.plugin import NOW, backup, certificate, cluster, condition, days, lost_quorum_status, pod, pods
 
@@ -32,10 +32,10 @@ def test_latest_backup_skips_unusable_and_replaced_data() -> None:
 def test_default_store_must_be_unambiguous() -> None:
     specs = [backup(claim).spec.model_dump() | {"schedule": "@daily"} for claim in ("x", "y")]
     schedules = [EtcdBackupSchedule.model_validate({"spec": spec}) for spec in specs]
-    assert default_store(schedules[:1], [backup("z")]) == schedules[0].spec.store
-    assert default_store([], [backup("z")]) == backup("z").spec.store
+    assert default_template(schedules[:1], [backup("z")]) == schedules[0]
+    assert default_template([], [backup("z")]) == backup("z")
     with pytest.raises(CommandError, match="different stores"):
-        default_store(schedules, [])
+        default_template(schedules, [])
 
 
 def test_leader_is_preferred_unless_it_is_not_ready() -> None:

@@ -31,7 +31,9 @@ def test_confirmation_applies_only_to_the_cluster_that_was_shown(monkeypatch: py
 def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "get", lambda *_: cluster({"storage": {"medium": "Memory"}}))
     with pytest.raises(CommandError, match="newCluster"):
-        restore_backup(KUBECTL, "a", INTERACTIVE, source="b", restore_name=None, safety_snapshot=True)
+        restore_backup(
+            KUBECTL, "a", INTERACTIVE, source="b", restore_name=None, safety_snapshot=True, identity_secret=None
+        )
 
 
 @pytest.mark.parametrize(

@@ -66,6 +66,16 @@ spec:
       + {{ include $changed (list "cluster" "bootstrap.from.location.store") }}
   - name: backends
     expression: variables.stores.map(store, store.?s3.or(store.?gcs).or(store.?azure).orValue({}))
+  # A change of the backup to bootstrap from is checked too, because the existing private keys would decrypt it.
+  - name: encryption
+    expression: >-
+      {{ include $changed (list "spec" "encryption") }}
+      + {{ include $changed (list "spec" "decryption") }}
+      + {{ include $changed (list "cluster" "bootstrap") }}.map(bootstrap, bootstrap.?decryption.orValue({}))
+  # Whoever changes or removes the recipients decides who can read new backups and safety snapshots.
+  - name: changesRecipients
+    expression: >-
+      ['encryption', 'decryption'].exists(field, variables.spec[?field] != variables.oldSpec[?field])
   - name: tls
     expression: >-
       {{ include $changed (list "cluster" "tls.peer") }}
@@ -117,6 +127,7 @@ spec:
   - name: usesCluster
     expression: >-
       variables.kind != 'EtcdCluster' && has(variables.spec.clusterRef) && (oldObject == null || size(variables.stores) > 0)
+      || has(variables.spec.clusterRef) && variables.changesRecipients
       || variables.changesCA
       || {{ include $changed (list "cluster" "clients") }}
       .exists(clients, clients.exists(client, size(client.?namespaces.orValue([])) > 0))
@@ -132,6 +143,7 @@ spec:
       + variables.tls.map(tls, has(tls.caSecretRef), tls.caSecretRef)
       + variables.backends.map(backend, has(backend.credentialsRef), backend.credentialsRef)
       + variables.backends.map(backend, has(backend.caRef), backend.caRef)
+      + variables.encryption.map(keys, has(keys.identityRef), keys.identityRef)
       + variables.targets.map(target, has(target.kubeadm), target.kubeadm.kubeconfigRef))
       .map(reference, string(reference.name))
       + (variables.usesCluster ? [string(variables.clientSecret)] : [])

@@ -6,7 +6,7 @@ A mismatch is recorded in the manifest, which prevents restores of the backup.
 
 import asyncio
 import os
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -53,7 +53,7 @@ async def compare(
         mismatch += f" This result could not be recorded in the store. {error}"
     if mismatch:
         raise AgentError(ErrorCode.VERIFICATION_FAILED, mismatch, retryable=False)
-    return asdict(updated_manifest)
+    return updated_manifest.to_result()
 
 
 async def _wait_until_serving(client: EtcdClient, endpoint: Endpoint, timeout_seconds: float) -> None:

@@ -19,7 +19,8 @@ async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any
     is_ours = manifest is None or manifest.backup == backup
     if manifest is not None and is_ours:
         await store.delete(manifest_name(name))
-    await store.delete(data_name(name, backup))
+    for encrypted in (False, True):  # An incomplete backup has no manifest that says which object exists.
+        await store.delete(data_name(name, backup, encrypted=encrypted))
     return {"deleted": is_ours}
 
 

@@ -9,7 +9,7 @@ import contextlib
 import json
 import os
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
@@ -18,7 +18,8 @@ from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.store.backends import BackupStore, open_store
-from etcd_operator.agent.store.reading import read_stored_snapshot, stored_manifest
+from etcd_operator.agent.store.encryption import encryptor
+from etcd_operator.agent.store.reading import stored_manifest, verify_stored_backup
 from etcd_operator.agent.store.stream import DamagedError, Packer
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
@@ -51,6 +52,10 @@ class Task:
     former_cluster_ids: Sequence[str] = ()
     #: Find the stored backup with the ID `backup`, and never take a snapshot.
     lookup_only: bool = False
+    #: The age public keys to encrypt for. Empty for no encryption.
+    recipients: Sequence[str] = ()
+    #: For an unencrypted safety snapshot: the name of the backup that is about to be restored from the same store.
+    restore_source: str = ""
 
     def owns(self, manifest: BackupManifest) -> bool:
         """Return whether this EtcdBackup, or an earlier object that it recreates, wrote the stored backup.
@@ -81,17 +86,17 @@ def read_tls_identity(folder: Path) -> TLSIdentity:
 
 
 class Upload:
-    """Compresses a snapshot for upload. `failure` keeps the original error, which the store library would wrap."""
+    """Packs a snapshot for upload. `failure` keeps the original error, which the store library would wrap."""
 
-    def __init__(self, source: SnapshotSource, progress: Progress) -> None:
+    def __init__(self, source: SnapshotSource, recipients: Sequence[str], progress: Progress) -> None:
         self._source = source
         self._progress = progress
-        self.packer = Packer()
+        self.packer = Packer(encryptor(recipients) if recipients else None)
         self.failure: Exception | None = None
         self.sha256 = ""
 
-    async def compressed_chunks(self) -> AsyncGenerator[bytes, None]:
-        """Yield the compressed snapshot."""
+    async def packed_chunks(self) -> AsyncGenerator[bytes, None]:
+        """Yield the data to store."""
         try:
             async with contextlib.aclosing(self._read_chunks()) as chunks:
                 async for block in chunks:
@@ -124,13 +129,15 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     if task.lookup_only:
         message = f"This EtcdBackup was recreated, but backup {task.name} does not exist in the store."
         raise AgentError(ErrorCode.BACKUP_NOT_FOUND, message, retryable=False)
+    if task.restore_source:
+        await _check_source_unencrypted(store, task.restore_source)
     progress.phase, started_at = "Connecting", datetime.now(UTC)
     source = await find_source(client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore")
     progress.phase, progress.total = "Saving", source.total
-    upload = Upload(source, progress)
+    upload = Upload(source, task.recipients, progress)
     try:
-        async with contextlib.aclosing(upload.compressed_chunks()) as packed:
-            await store.write(data_name(task.name, task.backup), packed)
+        async with contextlib.aclosing(upload.packed_chunks()) as packed:
+            await store.write(data_name(task.name, task.backup, encrypted=bool(task.recipients)), packed)
     except Exception as error:
         if upload.failure is not None:
             raise snapshot_error(source.member, upload.failure) from error
@@ -144,6 +151,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
         started_at=timestamp(started_at),
         completed_at=timestamp(datetime.now(UTC)),
         verified="None" if task.verify == "None" else "Checksum",
+        recipients=tuple(task.recipients),
         **source.manifest_fields(),
         snapshot_bytes=upload.packer.snapshot.size,
         snapshot_sha256=upload.sha256,
@@ -155,22 +163,41 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     return await _publish(task, store, manifest)
 
 
+async def _check_source_unencrypted(store: BackupStore, name: str) -> None:
+    """Keep plain text out of a store with encrypted backups. Raises `AgentError`.
+
+    The manifest's recipients are not used instead, because anyone who can write to the store could add a key.
+    """
+    try:
+        source = await stored_manifest(store, name)
+    except AgentError as error:
+        if error.retryable:
+            raise
+        return  # The restore reports an unreadable manifest.
+    if source and source.recipients:
+        message = (
+            f"Backup {name} is encrypted, but the safety snapshot would not be."
+            " Name a Secret with the private key in spec.decryption.identityRef of the EtcdRestore."
+        )
+        raise AgentError(ErrorCode.DECRYPTION_KEY_MISSING, message, retryable=False)
+
+
 async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> dict[str, Any]:
     """Complete the backup by writing its manifest, unless another backup has taken the name."""
     content = manifest.to_json().encode()
     if await store.create(manifest_name(task.name), content):
-        return asdict(manifest)
+        return manifest.to_result()
     existing = await stored_manifest(store, task.name)
     if existing is not None and existing.backup != task.backup:
-        await store.delete(data_name(task.name, task.backup))
+        await store.delete(manifest.data_name)
         return _reuse_existing(task, existing)
     # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.
     await store.put(manifest_name(task.name), content)
-    return asdict(manifest)
+    return manifest.to_result()
 
 
 def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
-    """Return the manifest of an earlier run. Raises `AgentError` if it has another owner or failed verification."""
+    """Return the manifest of an earlier run. Raises `AgentError` if this task cannot use that backup."""
     if not task.owns(existing):
         raise AgentError(
             ErrorCode.BACKUP_EXISTS,
@@ -178,18 +205,24 @@ def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
             " Choose another name. To restore the existing backup, set spec.from.location in an EtcdRestore.",
             retryable=False,
         )
+    if set(existing.recipients) != set(task.recipients):
+        state = "encrypted for other recipients" if existing.recipients else "not encrypted"
+        raise AgentError(
+            ErrorCode.BACKUP_EXISTS,
+            f"The store already has backup {task.name}. It is {state}, so it does not match spec.encryption."
+            " Choose another name. To restore the existing backup, set spec.from.location in an EtcdRestore.",
+            retryable=False,
+        )
     if existing.verification_error:
         raise AgentError(ErrorCode.VERIFICATION_FAILED, existing.verification_error, retryable=False)
-    return asdict(existing)
+    return existing.to_result()
 
 
 async def _verify_stored(store: BackupStore, manifest: BackupManifest, progress: Progress) -> None:
     """Download the backup and verify its checksums. Raises `AgentError`."""
     progress.phase, progress.done, progress.total = "Verifying", 0, manifest.snapshot_bytes
     try:
-        async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
-            async for _ in chunks:
-                pass
+        await verify_stored_backup(store, manifest, progress)
     except DamagedError as error:
         message = f"The stored backup is damaged. {error}"
         raise AgentError(ErrorCode.BACKUP_DAMAGED, message, retryable=False) from error

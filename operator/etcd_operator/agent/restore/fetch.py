@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import os
 import shutil
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -53,7 +52,7 @@ async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
         raise AgentError(ErrorCode.BACKUP_DAMAGED, f"Backup {name} is damaged. {error}", retryable=False) from error
     finally:
         partial.unlink(missing_ok=True)
-    return asdict(manifest)
+    return manifest.to_result()
 
 
 async def main(path: Path) -> dict[str, Any]:
@@ -63,4 +62,9 @@ async def main(path: Path) -> dict[str, Any]:
     manifest = await restorable_manifest(store, name)
     check_node_space(path.parent, manifest.snapshot_bytes)
     write_identity(path.parent / "tls")
-    return await fetch(store, name, path)
+    try:
+        return await fetch(store, name, path)
+    except AgentError as error:
+        # A permanent failure of the Job means that the backup is unusable. A wrong key does not show that.
+        error.retryable |= error.code is ErrorCode.DECRYPTION_KEY_MISSING
+        raise

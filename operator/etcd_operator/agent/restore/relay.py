@@ -2,7 +2,8 @@
 
 Most volumes can be mounted on only one node, but members run on several. The read-only server offers the manifest and
 data of one backup. It requires a token, and the peer certificate if the members use TLS. The client verifies the data
-against the manifest, as for any store. Environment variables configure both sides.
+against the manifest, as for any store. An encrypted backup stays encrypted, so the server has no private key.
+Environment variables configure both sides.
 """
 
 import asyncio
@@ -127,7 +128,7 @@ def open_source(environment: Mapping[str, str]) -> Readable:
 
 def application(store: Readable, backup: str, token: str) -> web.Application:
     """Build the application that serves `GET /OBJECT`."""
-    objects = re.compile(rf"{re.escape(backup)}\.(json|\w+\.db\.zst)")
+    objects = re.compile(rf"{re.escape(backup)}\.(json|\w+\.db\.zst(\.age)?)")
 
     async def serve_object(request: web.Request) -> web.StreamResponse:
         name, authorization = request.match_info["name"], request.headers.get("Authorization", "")

@@ -6,7 +6,6 @@ Leftovers of an earlier attempt are deleted first.
 
 import os
 import shutil
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -74,7 +73,7 @@ async def download_snapshot(volume: Path, name: str, max_revision: int | None) -
     manifest = await stored_manifest(store, backup)
     if manifest is not None:
         if max_revision is not None and manifest.revision > max_revision:
-            return asdict(manifest)
+            return manifest.to_result()
         check_volume_space(volume, manifest.snapshot_bytes)
     return await fetch(store, backup, folder / "snapshot.db")
 

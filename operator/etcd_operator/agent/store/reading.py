@@ -1,15 +1,18 @@
-"""Streams a backup from its store, decompressing it and verifying it against its manifest."""
+"""Streams a backup from its store, unpacking it and verifying it against its manifest."""
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
+import hashlib
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.store.backends import Readable
-from etcd_operator.agent.store.stream import DamagedError, Unpacker
+from etcd_operator.agent.store.encryption import decryptor
+from etcd_operator.agent.store.stream import STORED_DIGEST_MESSAGE, DamagedError, Unpacker
 from etcd_operator.core.backup.metadata import BackupManifest, UnreadableManifestError, manifest_name
-from etcd_operator.core.helper.protocol import ErrorCode, data_name
+from etcd_operator.core.helper.protocol import ErrorCode
 
 
 async def stored_manifest(store: Readable, name: str) -> BackupManifest | None:
@@ -35,15 +38,43 @@ async def restorable_manifest(store: Readable, name: str) -> BackupManifest:
 async def read_stored_snapshot(
     store: Readable, manifest: BackupManifest, progress: Progress | None = None
 ) -> AsyncGenerator[bytes, None]:
-    """Yield the snapshot in chunks. The data is valid only if the iteration ends without `DamagedError`."""
-    unpacker = Unpacker()
-    async with contextlib.aclosing(store.read(data_name(manifest.name, manifest.backup))) as parts:
+    """Yield the snapshot in chunks. The data is valid only if the iteration ends without `DamagedError`.
+
+    An encrypted backup requires identities in the environment. Raises `AgentError` if none of them matches.
+    """
+    unpacker = Unpacker(decryptor(manifest, os.environ))
+
+    async def limited(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:
+        while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+            yield chunk
+            if unpacker.snapshot.size > manifest.snapshot_bytes:
+                raise DamagedError("The snapshot is larger than its manifest records.")
+            if progress:
+                progress.done = unpacker.snapshot.size
+
+    async with contextlib.aclosing(store.read(manifest.data_name)) as parts:
         async for part in parts:
-            chunks = unpacker.unpack(part)
-            while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
+            async for chunk in limited(unpacker.unpack(part)):
                 yield chunk
-                if unpacker.snapshot.size > manifest.snapshot_bytes:
-                    raise DamagedError("The snapshot is larger than its manifest records.")
-                if progress:
-                    progress.done = unpacker.snapshot.size
+    async for chunk in limited(unpacker.flush()):
+        yield chunk
     unpacker.finish(sha256=manifest.snapshot_sha256, stored_sha256=manifest.stored_sha256)
+
+
+async def verify_stored_backup(store: Readable, manifest: BackupManifest, progress: Progress) -> None:
+    """Read the whole backup, and verify every checksum that needs no private key. Raises `DamagedError`."""
+    if not manifest.recipients:
+        async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
+            async for _ in chunks:
+                pass
+        return
+    sha256, size = hashlib.sha256(), 0
+    async with contextlib.aclosing(store.read(manifest.data_name)) as parts:
+        async for part in parts:
+            await asyncio.to_thread(sha256.update, part)
+            size += len(part)
+            if size > manifest.stored_bytes:
+                break
+            progress.done = manifest.snapshot_bytes * size // manifest.stored_bytes
+    if sha256.hexdigest() != manifest.stored_sha256:
+        raise DamagedError(STORED_DIGEST_MESSAGE)

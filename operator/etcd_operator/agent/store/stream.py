@@ -1,4 +1,4 @@
-"""Streaming codec for the backup format: an etcd snapshot compressed with zstd.
+"""Streaming codec for the backup format: an etcd snapshot compressed with zstd, then optionally encrypted with age.
 
 Chunks can have any size. etcd appends the database's SHA-256 to a snapshot
 (server/etcdserver/api/v3rpc/maintenance.go). The backup keeps it, so the decompressed file is identical to the output
@@ -9,6 +9,8 @@ import hashlib
 import sys
 from collections.abc import Iterator
 from typing import Final
+
+from etcd_operator.agent.store.encryption import Cipher, CipherError
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -26,6 +28,8 @@ _WINDOW_LOG: Final = 23
 _MAX_OUTPUT_BYTES: Final = 2 * 1024 * 1024
 
 _TRAILING_DATA_MESSAGE: Final = "The stored object has extra data after the end of the snapshot."
+_UNDECRYPTABLE_MESSAGE: Final = "The stored object cannot be decrypted, although the private key is correct."
+STORED_DIGEST_MESSAGE: Final = "The stored object does not match the SHA-256 digest in its manifest."
 
 
 class DamagedError(Exception):
@@ -64,9 +68,10 @@ class SnapshotCheck:
 
 
 class Packer:
-    """Compresses a snapshot and tracks the size and SHA-256 of the input and output."""
+    """Compresses a snapshot, encrypts it if there is a cipher, and tracks the size and SHA-256 of input and output."""
 
-    def __init__(self) -> None:
+    def __init__(self, cipher: Cipher | None = None) -> None:
+        self._cipher = cipher
         self.snapshot = SnapshotCheck()
         self.size = 0
         self._sha256 = hashlib.sha256()
@@ -79,16 +84,20 @@ class Packer:
     def pack(self, chunk: bytes) -> bytes:
         """Compress a chunk. The result can be empty because zstd buffers its input."""
         self.snapshot.update(chunk)
-        return self._count(self._compressor.compress(chunk))
+        packed = self._compressor.compress(chunk)
+        return self._count(self._cipher.update(packed) if self._cipher else packed)
 
     def finish(self) -> tuple[bytes, str]:
-        """Return the remaining compressed bytes and the snapshot's SHA-256. Raises `DamagedError`."""
+        """Return the remaining bytes to store and the snapshot's SHA-256. Raises `DamagedError`."""
         sha256 = self.snapshot.finish()
-        return self._count(self._compressor.flush(zstd.ZstdCompressor.FLUSH_FRAME)), sha256
+        packed = self._compressor.flush(zstd.ZstdCompressor.FLUSH_FRAME)
+        if self._cipher:
+            packed = self._cipher.update(packed) + self._cipher.finish()
+        return self._count(packed), sha256
 
     @property
     def stored_sha256(self) -> str:
-        """The SHA-256 of the compressed data in hex. It is final after `finish`."""
+        """The SHA-256 of the stored data in hex. It is final after `finish`."""
         return self._sha256.hexdigest()
 
     def _count(self, packed: bytes) -> bytes:
@@ -98,9 +107,10 @@ class Packer:
 
 
 class Unpacker:
-    """Decompresses a stored snapshot and detects corruption."""
+    """Decrypts a stored snapshot if there is a cipher, decompresses it, and detects corruption."""
 
-    def __init__(self) -> None:
+    def __init__(self, cipher: Cipher | None = None) -> None:
+        self._cipher = cipher
         self.snapshot = SnapshotCheck()
         self.size = 0
         self._sha256 = hashlib.sha256()
@@ -110,6 +120,21 @@ class Unpacker:
         """Yield decompressed chunks of at most `_MAX_OUTPUT_BYTES`. Raises `DamagedError`."""
         self.size += len(chunk)
         self._sha256.update(chunk)
+        try:
+            yield from self._decompress(self._cipher.update(chunk) if self._cipher else chunk)
+        except CipherError:
+            raise DamagedError(_UNDECRYPTABLE_MESSAGE) from None
+
+    def flush(self) -> Iterator[bytes]:
+        """Yield the chunks that the cipher holds back until its input ends. Raises `DamagedError`."""
+        try:
+            yield from self._decompress(self._cipher.finish() if self._cipher else b"")
+        except CipherError:
+            raise DamagedError(_UNDECRYPTABLE_MESSAGE) from None
+
+    def _decompress(self, chunk: bytes) -> Iterator[bytes]:
+        if not chunk:
+            return
         if self._decompressor.eof:
             raise DamagedError(_TRAILING_DATA_MESSAGE)
         while True:
@@ -131,6 +156,6 @@ class Unpacker:
         if not self._decompressor.eof:
             raise DamagedError(f"The stored object is truncated after {self.size} bytes.")
         if self._sha256.hexdigest() != stored_sha256:
-            raise DamagedError("The stored object does not match the SHA-256 digest in its manifest.")
+            raise DamagedError(STORED_DIGEST_MESSAGE)
         if self.snapshot.finish() != sha256:
             raise DamagedError("The snapshot does not match the SHA-256 digest in its manifest.")

@@ -11,6 +11,7 @@ from pydantic import Field, ValidationError
 
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule, Time
 from etcd_operator.api.cel import exactly_one_of
+from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText
 from etcd_operator.api.store import BackupLocation
 
@@ -25,6 +26,8 @@ class RestoreRequest(ApiModel):
     """Identifies the request. A request that completed under this ID does not run again."""
     location: BackupLocation | None = None
     """Location of the backup. Not needed for a rollback."""
+    decryption: Decryption | None = None
+    """Private keys for an encrypted backup."""
     rollback: bool = False
     """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
     revision: int | None = None
@@ -66,7 +69,7 @@ class RestoreProgress(ApiModel):
     or has returned to its previous data.
     """
     reason: ShortText | None = None
-    """Machine-readable cause of the Failed phase, such as BackupDamaged, BackupNotFound or RollbackFailed.
+    """Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing or RollbackFailed.
 
     RestoreFailed is used if there is no more specific reason.
     """
@@ -98,8 +101,18 @@ class BackupSource(ApiModel):
 class BootstrapSpec(ApiModel):
     """Initial data for a new cluster."""
 
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "!has(self.decryption) || has(self.from)",
+            "has no effect without spec.bootstrap.from, and the cluster would start empty. Name the backup",
+            field_path=".decryption",
+        ),
+    )
+
     from_: Annotated[BackupSource | None, Field(alias="from")] = None
     """Backup that provides the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """
+    decryption: Decryption | None = None
+    """Private keys, which an encrypted backup requires. After bootstrap, you can remove this field and the Secret."""

@@ -108,8 +108,10 @@ class EtcdBackupController(BaseController[Memory]):
             )
         await self._update_status(key, observed, report)
         if report.phase in ("Completed", "Failed"):
-            if observed.job and not observed.job_end.type and any(map(has_sidecars, observed.pods)):
-                await delete_job(self._kube, observed.job)  # A sidecar would hold its resources until the deadline.
+            # A sidecar would hold its resources until the deadline, and a test restore without a key would be retried.
+            would_continue = observed.lacks_decryption_key or any(map(has_sidecars, observed.pods))
+            if observed.job and not observed.job_end.type and would_continue:
+                await delete_job(self._kube, observed.job)
             return Result()
         await unblock_job(self._kube, observed)
         if problem is not None:

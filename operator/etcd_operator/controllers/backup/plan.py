@@ -1,12 +1,13 @@
 """Preconditions for starting an EtcdBackup and its pods. The first rule that returns a problem wins.
 
-No problem is permanent: the backup starts as soon as the cause is fixed.
+Except for an invalid recipient, no problem is permanent: the backup starts as soon as the cause is fixed.
 """
 
 from datetime import timedelta
 
 from etcd_operator.controllers.backup.resources import job_settings
 from etcd_operator.controllers.backup.state import Observation
+from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.store_access import store_access
@@ -28,6 +29,9 @@ _SETTINGS_HINT = (
 def find_problem(observed: Observation) -> Problem | None:
     """Return the first problem that blocks the backup, or None if it can start."""
     spec_problem = check_settings(observed) or check_secrets(observed) or check_claim(observed)
+    if invalid := describe_invalid_recipient(observed.backup.spec.recipients):
+        message = f"{invalid} The field is immutable, so delete this EtcdBackup and create it again."
+        return Problem(reason=BackupReason.INVALID_SPEC, message=message)
     if is_recreated(observed.backup):
         # Do not wait for the cluster, which may be waiting to be restored from this backup.
         return check_image(observed) or spec_problem

@@ -4,6 +4,7 @@ Kubernetes retries evicted and failed pods, unless the exit code marks the failu
 """
 
 import json
+import re
 from dataclasses import replace
 from typing import Any
 
@@ -13,7 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.backup.restore_history import former_cluster_ids
-from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access, with_identity
 from etcd_operator.core.helper.pod import (
     Purpose,
     agent_container,
@@ -31,7 +32,15 @@ from etcd_operator.core.helper.settings import (
     layer_settings,
     settings_digest,
 )
-from etcd_operator.core.kube.names import CLIENT_OF, HELPER_FOR, INHERITED_SETTINGS, SETTINGS_DIGEST, Manifest, Names
+from etcd_operator.core.kube.names import (
+    CLIENT_OF,
+    HELPER_FOR,
+    INHERITED_SETTINGS,
+    RESTORE_SOURCE,
+    SETTINGS_DIGEST,
+    Manifest,
+    Names,
+)
 from etcd_operator.core.kube.pod_security import restricted_pod
 
 CONTAINER = "backup"
@@ -100,6 +109,8 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
         "certificate": _CERTIFICATE_PATH if tls else "",
         "verify": backup.spec.verify,
+        "recipients": backup.spec.recipients,
+        "restore_source": _restore_source(backup),
     }
     access = replace(access, labels={**access.labels, CLIENT_OF: cluster.metadata.name})
     if tls:
@@ -109,8 +120,22 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
     containers = [_save_container(access, image, task)]
     if backup.spec.verify == "Restore":
         access = replace(access, mounts=(*access.mounts, _VERIFY_MOUNT), volumes=(*access.volumes, _VERIFY_VOLUME))
-        containers += _test_restore_containers(cluster, access, image)
+        fetch_access = _with_test_identity(backup, access)
+        containers += _test_restore_containers(cluster, fetch_access, access, image)
+        access = fetch_access
     return _job(backup, Purpose.BACKUP_SAVE, access, containers, cluster)
+
+
+def _restore_source(backup: EtcdBackup) -> str:
+    """Return the backup name in the `RESTORE_SOURCE` annotation, or "". Users can edit the annotation."""
+    name = backup.metadata.annotations.get(RESTORE_SOURCE, "")
+    return name if re.fullmatch(r"[a-z0-9.-]{1,253}", name) else ""
+
+
+def _with_test_identity(backup: EtcdBackup, access: StoreAccess) -> StoreAccess:
+    """Add the private keys for a test restore. A missing Secret must not keep the pod from saving the backup."""
+    reference = backup.spec.encryption.identity_ref if backup.spec.encryption else None
+    return with_identity(access, reference.name, optional=True) if reference else access
 
 
 def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
@@ -121,6 +146,7 @@ def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: 
         "cluster": backup.spec.cluster_ref.name,
         "cluster_id": "",
         "verify": backup.spec.verify,
+        "recipients": backup.spec.recipients,
         "lookup_only": True,
     }
     access = store_access(backup.spec.store, backup.metadata.name)
@@ -204,7 +230,9 @@ def _member_name(url: str) -> str:
     return url.partition("://")[2].partition(".")[0]
 
 
-def _test_restore_containers(cluster: EtcdCluster, access: StoreAccess, image: str) -> list[Manifest]:
+def _test_restore_containers(
+    cluster: EtcdCluster, fetch_access: StoreAccess, access: StoreAccess, image: str
+) -> list[Manifest]:
     """Build the containers for `spec.verify: Restore`.
 
     They download the backup, restore it into an emptyDir with the cluster's own `etcdutl`, serve it from a sidecar on
@@ -227,7 +255,7 @@ def _test_restore_containers(cluster: EtcdCluster, access: StoreAccess, image: s
         *loopback_tls(f"{_VERIFY_DIR}/tls"),
     ]
     return [
-        _store_container(access, image, "fetch", "fetch", snapshot),
+        _store_container(fetch_access, image, "fetch", "fetch", snapshot),
         _etcd_container(cluster, "restore", ["etcdutl", "snapshot", "restore", snapshot, *member_flags]),
         {**_etcd_container(cluster, "etcd", serve), "restartPolicy": "Always"},
         _store_container(access, image, "compare", "compare", f"{_VERIFY_DIR}/tls"),

@@ -9,7 +9,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.backup.resources import CONTAINER
 from etcd_operator.core.backup.identity import stored_backup_id
-from etcd_operator.core.helper.protocol import Failed, Succeeded
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import (
     has_failed,
     has_finished,
@@ -140,6 +140,11 @@ class Observation:
         if self._last_failure and not self._last_failure.retryable:
             return True
         return self.job_end.reason == "PodFailurePolicy"
+
+    @property
+    def lacks_decryption_key(self) -> bool:
+        """Whether the last attempt failed because of a missing or wrong private key."""
+        return self._last_failure is not None and self._last_failure.code == ErrorCode.DECRYPTION_KEY_MISSING
 
     @property
     def problem(self) -> str:

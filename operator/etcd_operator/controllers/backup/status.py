@@ -56,7 +56,7 @@ def evaluate_backup(observed: Observation, problem: Problem | None) -> BackupRep
     # The pod phase lags the container's exit by a few seconds. Wait for it only if a test restore follows.
     if observed.result or (observed.stored_manifest and observed.backup.spec.verify != "Restore"):
         return _report_completion(observed)
-    if observed.job_end.type == "Failed" or observed.lost_node:
+    if observed.job_end.type == "Failed" or observed.lost_node or observed.lacks_decryption_key:
         cause = observed.failure_cause
         if _backup_details(observed) and not observed.failed_permanently:
             return _report_completion(observed, test_restore_error=cause)
@@ -79,7 +79,9 @@ def build_status(observed: Observation, report: BackupReport) -> EtcdBackupStatu
         observed_generation=backup.metadata.generation,
         phase=report.phase,
         message=report.message,
-        url=backup_url(backup.spec.store, backup.metadata.name, observed.backup_id),
+        url=backup_url(
+            backup.spec.store, backup.metadata.name, observed.backup_id, encrypted=bool(backup.spec.recipients)
+        ),
         conditions=backup_conditions(backup, report.phase, report.reason, report.message, observed.at),
         **fields,
     )
@@ -122,6 +124,8 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
         f"Saved revision {details['revision']} from member {details['member']}.",
         _VERIFICATION_MESSAGES[details["verified"]],
     ]
+    if details["encrypted"]:
+        sentences.append("The backup is encrypted.")
     if test_restore_error:
         reason = BackupReason.RESTORE_NOT_TESTED
         sentences.append(f"The test restore could not run: {test_restore_error}")
@@ -169,7 +173,8 @@ def _backup_details(observed: Observation) -> dict[str, Any]:
     The values come from the Job's manifest, or from the previous status if the pods are gone.
     """
     if result := observed.result or observed.stored_manifest:
-        return _details_from_manifest(result)
+        # The agent accepts an existing backup only if it has the recipients of the spec.
+        return {**_details_from_manifest(result), "encrypted": bool(observed.backup.spec.recipients)}
     previous = observed.backup.status
     fields = EtcdBackupStatus.model_fields.keys() - _RECOMPUTED_FIELDS
     return {name: getattr(previous, name) for name in fields} if previous.verified else {}

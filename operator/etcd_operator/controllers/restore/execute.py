@@ -11,7 +11,7 @@ from etcd_operator.clients.kube.resources import ETCDCLUSTERS
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.restorable import damaged_backup_status
 from etcd_operator.core.kube.conditions import as_json, status_manifest
-from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, Manifest
+from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_SOURCE, Manifest
 
 
 async def set_request(kube: Kube, observed: Observation, request: RestoreRequest | None) -> None:
@@ -49,6 +49,12 @@ def safety_snapshot(observed: Observation, name: str) -> Manifest:
     """
     assert isinstance(observed.source, RestoreSource)
     store = observed.source.location.store.model_dump(by_alias=True, exclude_none=True, mode="json")
+    spec: Manifest = {"clusterRef": {"name": observed.cluster_name}, "store": store}
+    annotations = {}
+    if observed.snapshot_recipients:
+        spec["encryption"] = {"recipients": list(observed.snapshot_recipients)}
+    elif observed.restore.spec.from_.location:
+        annotations[RESTORE_SOURCE] = observed.source.location.name
     return {
         "apiVersion": f"{GROUP}/v1alpha1",
         "kind": "EtcdBackup",
@@ -56,8 +62,9 @@ def safety_snapshot(observed: Observation, name: str) -> Manifest:
             "name": name,
             "namespace": observed.restore.metadata.namespace,
             "labels": {SAFETY_SNAPSHOT_LABEL: observed.restore.metadata.name},
+            "annotations": annotations,
         },
-        "spec": {"clusterRef": {"name": observed.cluster_name}, "store": store},
+        "spec": spec,
     }
 
 
@@ -66,6 +73,9 @@ def new_cluster(observed: Observation, source: RestoreSource) -> Manifest:
     desired = observed.restore.spec.new_cluster
     assert desired is not None
     location = source.location.model_dump(by_alias=True, exclude_none=True, mode="json")
+    bootstrap: Manifest = {"from": {"location": location}}
+    if decryption := observed.restore.spec.decryption:
+        bootstrap["decryption"] = as_json(decryption)
     return {
         "apiVersion": f"{GROUP}/v1alpha1",
         "kind": "EtcdCluster",
@@ -74,5 +84,5 @@ def new_cluster(observed: Observation, source: RestoreSource) -> Manifest:
             "namespace": observed.restore.metadata.namespace,
             "annotations": {CREATED_BY_RESTORE: observed.restore.request_id},
         },
-        "spec": {**desired.spec, "bootstrap": {"from": {"location": location}}},
+        "spec": {**desired.spec, "bootstrap": bootstrap},
     }

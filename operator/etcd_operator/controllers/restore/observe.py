@@ -1,5 +1,6 @@
 """Reads an EtcdRestore and its dependencies from Kubernetes. Never contacts etcd or a backup store."""
 
+from base64 import b64decode
 from dataclasses import replace
 from datetime import datetime
 
@@ -8,7 +9,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, ETCDRESTORES
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, ETCDRESTORES, SECRETS
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
@@ -17,6 +18,7 @@ from etcd_operator.controllers.restore.state import (
     other_restore_ids,
     summarize_snapshot,
 )
+from etcd_operator.core.backup.encryption import IdentitySecret, parse_identities
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import not_found_problem, restore_source_of
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
@@ -42,15 +44,18 @@ async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | Non
     source = await _resolve_source(kube, restore)
     observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=source)
     cluster = await kube.get(ETCDCLUSTERS, namespace, observed.cluster_name)
+    observed = replace(observed, cluster=EtcdCluster.model_validate(cluster) if cluster else None)
+    observed = replace(observed, identity=await _read_identity(kube, observed))
     if cluster is None:
         return observed
-    observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))
     observed = replace(observed, damaged_backup=await _find_damaged_backup(kube, observed))
     if restore.spec.new_cluster or (observed.request and not restore.spec.rollback):
         return observed  # From here on, only the EtcdCluster matters.
     # A rollback uses the recorded name. The derived name depends on the cluster ID, which the restore changed.
     recorded_name = restore.status.safety_snapshot if restore.spec.rollback else None
     snapshot = await kube.get(ETCDBACKUPS, namespace, recorded_name or observed.snapshot_name)
+    if snapshot is None and restore.spec.safety_snapshot and not observed.snapshot_recipients:
+        observed = replace(observed, schedule_recipients=await _find_schedule_recipients(kube, observed))
     return replace(
         observed,
         snapshot=summarize_snapshot(EtcdBackup.model_validate(snapshot)) if snapshot else None,
@@ -79,6 +84,28 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
         name = last_backup.name
     raw = await kube.get(ETCDBACKUPS, namespace, name)
     return restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
+
+
+async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | None:
+    """See `Observation.identity`. Only the public keys are kept."""
+    decryption = observed.restore.spec.decryption
+    if decryption is None or observed.request or observed.progress:
+        return None
+    name = decryption.identity_ref.name
+    secret = await kube.get(SECRETS, observed.restore.metadata.namespace, name) or {}
+    return IdentitySecret.of(name, parse_identities(map(b64decode, (secret.get("data") or {}).values())))
+
+
+async def _find_schedule_recipients(kube: Kube, observed: Observation) -> tuple[str, ...]:
+    """Return the recipients of the cluster's first schedule that encrypts its backups, or () if there is none."""
+
+    def recipients_of(manifest: Manifest) -> tuple[str, ...] | None:
+        spec = EtcdBackupSchedule.model_validate(manifest).spec
+        return (
+            spec.encryption.recipients if spec.encryption and spec.cluster_ref.name == observed.cluster_name else None
+        )
+
+    return next(iter(await kube.scan(ETCDBACKUPSCHEDULES, observed.restore.metadata.namespace, recipients_of)), ())
 
 
 async def _find_damaged_backup(kube: Kube, observed: Observation) -> Manifest | None:

@@ -18,6 +18,7 @@ from etcd_operator.controllers.restore.state import (
     SafetySnapshot,
     is_marked_finished,
 )
+from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
@@ -28,6 +29,8 @@ from etcd_operator.core.problem import Problem, sentences
 CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
 #: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
 SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
+#: No watch reports a change of the user's Secret.
+IDENTITY_POLL_SECONDS = 10.0
 _SKIP_SNAPSHOT_HINT = "To restore without a safety snapshot, set spec.safetySnapshot to false."
 
 
@@ -207,6 +210,13 @@ def _target_version(observed: Observation) -> str:
     return observed.cluster.status.version or observed.cluster.spec.version
 
 
+def _check_identity(observed: Observation) -> RestoreStep | None:
+    """Wait for a matching private key. For a location, only the program that downloads the backup can compare it."""
+    assert isinstance(observed.source, RestoreSource)
+    problem = identity_problem(observed.source.location.name, observed.source.recipients or (), observed.identity)
+    return replace(problem, requeue_after=IDENTITY_POLL_SECONDS) if problem and observed.identity else problem
+
+
 def _record_source(observed: Observation) -> RestoreStep | None:
     """Wait until the status records the selected backup, so that the selection cannot change."""
     if observed.restore.status.source:
@@ -275,7 +285,7 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
 
 def _submit_request(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
-    request = request_for(observed.source, request=observed.id)
+    request = request_for(observed.source, request=observed.id, decryption=observed.restore.spec.decryption)
     snapshot = observed.snapshot
     if not observed.restore.spec.safety_snapshot or (snapshot and snapshot.phase == "Completed"):
         return SubmitRequest(request)
@@ -340,6 +350,7 @@ _IN_PLACE_RULES: tuple[Rule, ...] = (
     _check_source,
     _wait_for_bootstrap,
     _check_version,
+    _check_identity,
     _record_source,
     _ensure_safety_snapshot,
     _submit_request,
@@ -354,6 +365,7 @@ _NEW_CLUSTER_RULES: tuple[Rule, ...] = (
     _report_progress,
     _check_source,
     _check_version,
+    _check_identity,
     _record_source,
     _create_cluster,
 )

@@ -10,6 +10,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
+from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
@@ -48,6 +49,10 @@ class Observation:
     damaged_backup: Manifest | None = None
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
     blocking_restore: str = ""
+    #: The Secret in `spec.decryption`. It is read only until the restore is requested.
+    identity: IdentitySecret | None = None
+    #: The recipients of a schedule of the cluster. They are read only if the safety snapshot has no others.
+    schedule_recipients: tuple[str, ...] = ()
 
     @property
     def id(self) -> str:
@@ -94,10 +99,21 @@ class Observation:
         return (progress.error or progress.message) if is_our_backup else ""
 
     @property
+    def snapshot_recipients(self) -> tuple[str, ...]:
+        """The public keys that a new safety snapshot is encrypted for. Empty if nothing indicates encryption."""
+        if isinstance(self.source, RestoreSource) and self.source.recipients:
+            return self.source.recipients
+        return self.identity.recipients if self.identity else self.schedule_recipients
+
+    @property
     def snapshot_name(self) -> str:
-        """The safety snapshot's name. It depends on the cluster ID, because another restore may run first."""
+        """The safety snapshot's name. It depends on the cluster ID, because another restore may run first.
+
+        It also depends on `spec.decryption`, so that adding the field replaces a snapshot that failed without it.
+        """
         cluster_id = self.cluster.status.cluster_id if self.cluster else ""
-        digest = hashlib.sha256(f"{self.restore.metadata.uid}/{cluster_id}".encode()).hexdigest()[:5]
+        suffix = "/encrypted" if self.restore.spec.decryption else ""
+        digest = hashlib.sha256(f"{self.restore.metadata.uid}/{cluster_id}{suffix}".encode()).hexdigest()[:5]
         return f"{self.restore.metadata.name}-before-{digest}"
 
 

@@ -25,6 +25,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, requ
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.timetable import InvalidScheduleError, Timetable
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
+from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem, sentences
@@ -54,7 +55,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         """Wait for the next run if nothing is due. A backup is created or deleted only after a live read."""
         observed = await self._observe(self._cache, raw)
         try:
-            timetable = Timetable(observed.schedule.spec.schedule, observed.schedule.spec.time_zone)
+            timetable = _validated_timetable(observed.schedule)
         except InvalidScheduleError:
             return None
         run = find_due_run(observed, timetable)
@@ -69,7 +70,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         observed = await self._observe(self._kube, raw)
         try:
-            timetable = Timetable(observed.schedule.spec.schedule, observed.schedule.spec.time_zone)
+            timetable = _validated_timetable(observed.schedule)
         except InvalidScheduleError as error:
             await self._update_status(memory.key, observed, build_invalid_status(observed, str(error)))
             return Result()
@@ -156,3 +157,11 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         active = [condition for condition in new_status.conditions if condition.status == "True"]
         events = transition_events(observed.schedule.status.conditions, active, "Degraded", warning=True)
         await self._write_status(key, observed.raw, new_status, events)
+
+
+def _validated_timetable(schedule: EtcdBackupSchedule) -> Timetable:
+    """Return the schedule's run times. Raises `InvalidScheduleError` if its spec cannot produce a backup."""
+    spec = schedule.spec
+    if spec.encryption and (message := describe_invalid_recipient(spec.encryption.recipients)):
+        raise InvalidScheduleError(message)
+    return Timetable(spec.schedule, spec.time_zone)

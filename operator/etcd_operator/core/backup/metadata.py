@@ -9,6 +9,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
+from etcd_operator.core.helper.protocol import data_name
+
 MANIFEST_FORMAT_VERSION: Final = 1
 #: Holds the SHA-256 of the other fields, which detects corruption in the store.
 DIGEST_FIELD: Final = "digest"
@@ -37,6 +39,7 @@ class BackupManifest:
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
+        recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.
     """
 
@@ -61,9 +64,19 @@ class BackupManifest:
     namespace: str = ""
     hash: KeysHash | None = None
     corrupt: bool = False
+    recipients: tuple[str, ...] = ()
     verified: str = "None"
     verification_error: str = ""
     format: int = MANIFEST_FORMAT_VERSION
+
+    @property
+    def data_name(self) -> str:
+        """The object name of the backup's data."""
+        return data_name(self.name, self.backup, encrypted=bool(self.recipients))
+
+    def to_result(self) -> dict[str, Any]:
+        """Return the fields for a termination message, which is too small for the recipients."""
+        return {name: value for name, value in asdict(self).items() if name != "recipients"}
 
     def to_json(self) -> str:
         """Serialize the manifest with a digest of its fields."""
@@ -83,6 +96,7 @@ class BackupManifest:
                 raise UnreadableManifestError("The backup manifest is damaged: its digest does not match.")
             values = {item.name: data[item.name] for item in fields(cls) if item.name in data}
             values["members"] = tuple(map(str, data["members"]))
+            values["recipients"] = tuple(map(str, data.get("recipients", ())))
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
         except (KeyError, TypeError, ValueError) as error:

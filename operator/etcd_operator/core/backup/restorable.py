@@ -8,6 +8,7 @@ from datetime import datetime
 from etcd_operator.api.backup import EtcdBackup, EtcdBackupStatus
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
 from etcd_operator.core.etcd.options import minor_number
@@ -32,6 +33,7 @@ def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:
         sha256=status.snapshot_sha256,
         etcd_version=status.etcd_version,
         snapshot_bytes=status.snapshot_bytes,
+        recipients=backup.spec.recipients or None,
     )
 
 
@@ -69,11 +71,12 @@ def damaged_backup_status(backup: EtcdBackup, cause: str, at: datetime) -> EtcdB
     return backup.status.model_copy(update=update)
 
 
-def request_for(source: RestoreSource, *, request: str) -> RestoreRequest:
+def request_for(source: RestoreSource, *, request: str, decryption: Decryption | None) -> RestoreRequest:
     """Build the request, with the ID `request`, that asks an EtcdCluster to restore the source."""
     return RestoreRequest(
         id=request,
         location=source.location,
+        decryption=decryption,
         revision=source.revision,
         keys=source.keys,
         sha256=source.sha256,

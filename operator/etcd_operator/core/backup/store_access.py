@@ -9,11 +9,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from etcd_operator.api.store import AzureStore, GCSStore, S3Store, Store, VolumeStore
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, data_name
+from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, NAME_VARIABLE, STORE_VARIABLE, data_name
 from etcd_operator.core.kube.names import Manifest
 
 _CREDENTIALS_VOLUME, _CA_VOLUME, _BACKUPS_VOLUME = "store-credentials", "store-ca", "backups"
 _CREDENTIALS_PATH, _CA_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
+_IDENTITY_VOLUME, _IDENTITY_PATH = "backup-identity", "/backup-identity"
 
 #: azure-workload-identity gives a pod the identity of its ServiceAccount only if the pod has this label.
 _AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
@@ -43,6 +44,20 @@ def store_access(store: Store, name: str) -> StoreAccess:
     return replace(access, env=(*access.env, {"name": NAME_VARIABLE, "value": name}))
 
 
+def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -> StoreAccess:
+    """Add a Secret with age identities. Use the result only for the container that decrypts the backup.
+
+    Args:
+        optional: Let the pod start without the Secret.
+    """
+    mounts, (volume,) = secret_files(_IDENTITY_VOLUME, _IDENTITY_PATH, secret)
+    volume["secret"]["optional"] = optional
+    variable = {"name": IDENTITY_VARIABLE, "value": json.dumps({"folder": _IDENTITY_PATH, "secret": secret})}
+    return replace(
+        access, env=(*access.env, variable), mounts=(*access.mounts, *mounts), volumes=(*access.volumes, volume)
+    )
+
+
 def _access(store: Store) -> StoreAccess:
     if store.s3:
         return _s3(store.s3)
@@ -54,9 +69,9 @@ def _access(store: Store) -> StoreAccess:
     return _volume(store.volume)
 
 
-def backup_url(store: Store, name: str, uid: str) -> str:
+def backup_url(store: Store, name: str, uid: str, *, encrypted: bool) -> str:
     """Return the location of a backup's data for display, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
-    file = data_name(name, uid)
+    file = data_name(name, uid, encrypted=encrypted)
     if store.s3:
         return f"s3://{store.s3.bucket}/{store.s3.prefix}{file}"
     if store.gcs:

@@ -27,6 +27,8 @@ TASK_VARIABLE: Final = "BACKUP_TASK"
 UID_VARIABLE: Final = "BACKUP_UID"
 #: An `agent.restore.relay.Relay` as JSON.
 RELAY_VARIABLE: Final = "BACKUP_RELAY"
+#: The mounted Secret with age identities as JSON: its name in `secret`, and its directory in `folder`.
+IDENTITY_VARIABLE: Final = "BACKUP_IDENTITY"
 
 #: A Job retries only after the first of these exit codes.
 EXIT_RETRYABLE: Final = 1
@@ -45,6 +47,7 @@ class ErrorCode(StrEnum):
     BACKUP_NOT_FOUND = "BackupNotFound"
     DATA_IN_USE = "DataInUse"
     DATA_NOT_FOUND = "DataNotFound"
+    DECRYPTION_KEY_MISSING = "DecryptionKeyMissing"
     ETCD_ERROR = "EtcdError"
     INSUFFICIENT_SPACE = "InsufficientSpace"
     INTERRUPTED = "Interrupted"
@@ -104,9 +107,9 @@ def parse_result(termination_message: str) -> Succeeded | Failed | None:
     return None
 
 
-def data_name(backup: str, uid: str) -> str:
+def data_name(backup: str, uid: str, *, encrypted: bool) -> str:
     """Return the object name of the compressed snapshot.
 
     It includes the UID, because backups with the same name can run concurrently in other namespaces or clusters.
     """
-    return f"{backup}.{uid[:8]}.db.zst"
+    return f"{backup}.{uid[:8]}.db.zst{'.age' if encrypted else ''}"

@@ -23,6 +23,7 @@ HELPER_CONTAINER = "helper"
 CPU_LIMIT_CORES = 2
 #: The volumes of all helper pods.
 RESERVED_VOLUMES = (
+    "backup-identity",
     "backups",
     "client",
     "config",

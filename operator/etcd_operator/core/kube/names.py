@@ -69,6 +69,8 @@ BACKUP_ID = f"{GROUP}/backup-id"
 REPLACES_ANNOTATION = f"{GROUP}/replaces"
 #: On a recreated EtcdBackup: its own UID, set by the user to allow the deletion of the stored backup.
 OWNS_STORED_BACKUP = f"{GROUP}/owns-stored-backup"
+#: On an unencrypted safety snapshot: the name of the stored backup to restore, which must not be encrypted either.
+RESTORE_SOURCE = f"{GROUP}/restore-source"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 PREVIOUS_CLUSTER_ID = f"{GROUP}/previous-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims once bootstrap was recorded: hex, as etcdctl prints it.

@@ -73,7 +73,7 @@ async def store_backup(folder: Path, **differs: Any) -> tuple[Folder, BackupMani
     store, packer = Folder(folder), Packer()
     first = packer.pack(SNAPSHOT)
     last, sha256 = packer.finish()
-    await store.write(data_name("nightly", "uid"), pieces(first, last))
+    await store.write(data_name("nightly", "uid", encrypted=False), pieces(first, last))
     fields: dict[str, Any] = {
         "name": "nightly",
         "backup": "uid",
@@ -123,7 +123,7 @@ async def test_damaged_backup_fails_permanently_and_leaves_no_file(
     tmp_path: Path, damage: Callable[[bytes], bytes], expected_text: str
 ) -> None:
     store, _ = await store_backup(tmp_path / "store")
-    data = tmp_path / "store" / data_name("nightly", "uid")
+    data = tmp_path / "store" / data_name("nightly", "uid", encrypted=False)
     data.write_bytes(damage(data.read_bytes()))
     with pytest.raises(AgentError, match=f"^Backup nightly is damaged. {expected_text}.$") as failed:
         await fetch(store, "nightly", tmp_path / "snapshot.db")

@@ -65,4 +65,4 @@ def test_bootstrap_uses_same_restorability_check(status: dict[str, Any] | None) 
     if isinstance(expected, Problem):
         assert result == (None, expected)
     else:
-        assert result == (request_for(expected, request="bootstrap"), None)
+        assert result == (request_for(expected, request="bootstrap", decryption=None), None)

@@ -79,6 +79,14 @@ spec:
                 - clusterRef
                 - schedule
                 - store
+              x-kubernetes-validations:
+                - fieldPath: .encryption.identityRef
+                  message: is required if verify is Restore, because the test restore decrypts the backup. Set it,
+                    or use Checksum
+                  rule: '!has(self.encryption) || self.verify != ''Restore'' || has(self.encryption.identityRef)'
+                - fieldPath: .encryption.identityRef
+                  message: 'has no effect unless verify is Restore. Remove it: a backup needs only public keys'
+                  rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
               properties:
                 clusterRef:
                   description: EtcdCluster to back up, in the same namespace. Immutable.
@@ -309,6 +317,51 @@ spec:
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
+                encryption:
+                  description: Encrypts new backups. Existing backups keep their recipients. If omitted, backups
+                    are not encrypted.
+                  type: object
+                  required:
+                    - recipients
+                  x-kubernetes-validations:
+                    - message: recipients must be public keys, but one is a private key. Print its public key with
+                        age-keygen -y FILE. Replace the private key if others can read this manifest
+                      rule: '!self.recipients.exists(key, key.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY''))'
+                    - message: each recipient must be one age X25519 public key, which starts with age1 and has
+                        62 characters. Print it with age-keygen -y FILE. SSH, plugin and post-quantum keys are not
+                        supported
+                      rule: self.recipients.all(key, key.matches('^age1[02-9ac-hj-np-z]{58}$|(?i)AGE-SECRET-KEY-|PRIVATE
+                        KEY'))
+                  properties:
+                    recipients:
+                      description: |-
+                        Public keys from age-keygen, which start with age1. The private key of any one of them decrypts the backup.
+
+                        Keep the private keys outside this Kubernetes cluster. Without them, the backup cannot be restored.
+                      type: array
+                      minItems: 1
+                      maxItems: 32
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 4096
+                    identityRef:
+                      description: |-
+                        Secret with the private key of a recipient, for the test restore. Set it only if verify is Restore.
+
+                        Each value in the Secret can be a file from age-keygen. Restores do not use this field.
+                      type: object
+                      required:
+                        - name
+                      x-kubernetes-validations:
+                        - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                          rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                      properties:
+                        name:
+                          description: Name of the object.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                 verify:
                   description: How backups are verified. Checksum reads each backup back and compares it. Restore
                     also runs a test restore.
@@ -487,8 +540,8 @@ spec:
                         - Revoked
                 phase:
                   description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has
-                    a problem, or a backup is overdue. Suspended: spec.suspend is true. Invalid: spec.schedule or
-                    spec.timeZone must be corrected.'
+                    a problem, or a backup is overdue. Suspended: spec.suspend is true. Invalid: spec.schedule,
+                    spec.timeZone or spec.encryption must be corrected.'
                   type: string
                   enum:
                     - Active

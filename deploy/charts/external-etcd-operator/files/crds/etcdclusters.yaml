@@ -2193,6 +2193,11 @@ spec:
                 bootstrap:
                   description: Initial data for a new cluster. If omitted, the cluster starts empty.
                   type: object
+                  x-kubernetes-validations:
+                    - fieldPath: .decryption
+                      message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name
+                        the backup
+                      rule: '!has(self.decryption) || has(self.from)'
                   properties:
                     from:
                       description: |-
@@ -2403,8 +2408,10 @@ spec:
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                                       default: ''
                             name:
-                              description: Name of the EtcdBackup that created the backup. The stored objects are
-                                NAME.json and NAME.ID.db.zst.
+                              description: |-
+                                Name of the EtcdBackup that created the backup.
+
+                                The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
                               type: string
                               minLength: 1
                               maxLength: 253
@@ -2415,6 +2422,31 @@ spec:
                           type: object
                           required:
                             - name
+                          properties:
+                            name:
+                              description: Name of the object.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                    decryption:
+                      description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
+                        this field and the Secret.
+                      type: object
+                      required:
+                        - identityRef
+                      properties:
+                        identityRef:
+                          description: |-
+                            Secret with the private key of one of the backup's recipients.
+
+                            Each value in the Secret can be a file from age-keygen. The Secret can have up to 32 private keys.
+                          type: object
+                          required:
+                            - name
+                          x-kubernetes-validations:
+                            - message: name must be the name of a Secret, but is a private key. Store the key in
+                                a Secret
+                              rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
                           properties:
                             name:
                               description: Name of the object.
@@ -2891,7 +2923,7 @@ spec:
                         - RolledBack
                     reason:
                       description: |-
-                        Machine-readable cause of the Failed phase, such as BackupDamaged, BackupNotFound or RollbackFailed.
+                        Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing or RollbackFailed.
 
                         RestoreFailed is used if there is no more specific reason.
                       type: string

@@ -54,9 +54,9 @@ class RestoreObserver:
             return None, None
         raw = await self._kube.get(ETCDBACKUPS, cluster.metadata.namespace, name)
         source = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
-        return (
-            (None, source) if isinstance(source, Problem) else (request_for(source, request=BOOTSTRAP_REQUEST_ID), None)
-        )
+        if isinstance(source, Problem):
+            return None, source
+        return request_for(source, request=BOOTSTRAP_REQUEST_ID, decryption=cluster.spec.bootstrap.decryption), None
 
     async def read_restored_keys(
         self,

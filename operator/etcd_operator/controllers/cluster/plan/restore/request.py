@@ -75,7 +75,8 @@ def requested_restore(state: ClusterState) -> RestoreRequest | None:
         source = desired.spec.bootstrap.from_
         if source is None or source.location is None:
             return observed.backup
-        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location)
+        decryption = desired.spec.bootstrap.decryption
+        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
     return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
 
 

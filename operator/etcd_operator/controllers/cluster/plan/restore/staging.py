@@ -61,6 +61,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
+from etcd_operator.core.backup.store_access import with_identity
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import has_failed
 from etcd_operator.core.kube.timestamps import timestamp
@@ -308,6 +309,8 @@ def _create_staging_pods(
         elif request.location is None:
             continue
         elif access := backup_access(state, request.location):
+            if request.decryption:
+                access = with_identity(access, request.decryption.identity_ref.name)
             manifest = build_staging_pod(desired, restore, access, placement)
         else:
             return create_relay(state, restore, request.location)

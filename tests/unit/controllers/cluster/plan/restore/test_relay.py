@@ -12,6 +12,7 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.warning_events import WarningEvent
 from support.builders import NOW, live, observation, with_object, with_spec, without
+from support.encryption import containers_with_secret
 from support.helpers import agent_error, agent_result, status_with_sidecar
 from support.merge_patch import merged
 from support.plans import only_step, plan_for
@@ -49,6 +50,14 @@ def download_in_progress() -> Observation:
 
 def planned_deletions(observed: Observation) -> list[str]:
     return [f"{step.kind} {step.name}" for step in plan_for(observed).steps if isinstance(step, Delete)]
+
+
+def test_only_download_containers_receive_the_private_keys() -> None:
+    observed = staging_in_progress(location=LOCATION, decryption={"identityRef": {"name": "age-keys"}})
+    observed = with_object(observed, "other_pods", merged(observed.objects.other_pods[RELAY].raw, {"status": READY}))
+    pods = apply_objects(observed, "other_pods").objects.other_pods
+    assert "age-keys" not in json.dumps(pods[RELAY].raw)
+    assert [containers_with_secret(pods[name].spec, "age-keys") for name in STAGING_PODS] == [["fetch"]] * 3
 
 
 def test_only_relay_mounts_backup_volume() -> None:

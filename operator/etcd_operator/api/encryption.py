@@ -1,0 +1,84 @@
+"""Backup encryption with age (age-encryption.org/v1). A recipient is a public key, and an identity a private key.
+
+The API server quotes a value that fails a pattern or a rule of its own field, and a duplicate in a set. A user can
+paste a private key by mistake, so every rule here belongs to an object, whose value the API server does not quote.
+"""
+
+from typing import Annotated, ClassVar
+
+from pydantic import Field
+
+from etcd_operator.api.base import ATOMIC, ApiModel, LocalObjectReference, Rule
+
+MAX_RECIPIENTS = 32
+#: A recipient has 62 characters. The API server skips the rules and their messages if a string exceeds this limit.
+_Recipient = Annotated[str, Field(max_length=4096)]
+_PRIVATE_KEY_PATTERN = "(?i)AGE-SECRET-KEY-|PRIVATE KEY"
+#: An X25519 key in Bech32. The controllers verify its checksum.
+_RECIPIENT_PATTERN = "^age1[02-9ac-hj-np-z]{58}$"
+
+
+class IdentityReference(LocalObjectReference):
+    """A Secret with age identities in the same namespace."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            f"!self.name.matches('{_PRIVATE_KEY_PATTERN}')",
+            "name must be the name of a Secret, but is a private key. Store the key in a Secret",
+        ),
+    )
+
+
+class Encryption(ApiModel):
+    """Encryption of backups with age."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            f"!self.recipients.exists(key, key.matches('{_PRIVATE_KEY_PATTERN}'))",
+            "recipients must be public keys, but one is a private key. Print its public key with age-keygen -y FILE."
+            " Replace the private key if others can read this manifest",
+        ),
+        Rule(
+            f"self.recipients.all(key, key.matches('{_RECIPIENT_PATTERN}|{_PRIVATE_KEY_PATTERN}'))",
+            "each recipient must be one age X25519 public key, which starts with age1 and has 62 characters."
+            " Print it with age-keygen -y FILE. SSH, plugin and post-quantum keys are not supported",
+        ),
+    )
+
+    recipients: Annotated[
+        tuple[_Recipient, ...], Field(min_length=1, max_length=MAX_RECIPIENTS, json_schema_extra=ATOMIC)
+    ]
+    """Public keys from age-keygen, which start with age1. The private key of any one of them decrypts the backup.
+
+    Keep the private keys outside this Kubernetes cluster. Without them, the backup cannot be restored.
+    """
+    identity_ref: IdentityReference | None = None
+    """Secret with the private key of a recipient, for the test restore. Set it only if verify is Restore.
+
+    Each value in the Secret can be a file from age-keygen. Restores do not use this field.
+    """
+
+
+class Decryption(ApiModel):
+    """Private keys for an encrypted backup."""
+
+    identity_ref: IdentityReference
+    """Secret with the private key of one of the backup's recipients.
+
+    Each value in the Secret can be a file from age-keygen. The Secret can have up to 32 private keys.
+    """
+
+
+#: Rules for a spec with the fields `encryption` and `verify`.
+TEST_RESTORE_RULES = (
+    Rule(
+        "!has(self.encryption) || self.verify != 'Restore' || has(self.encryption.identityRef)",
+        "is required if verify is Restore, because the test restore decrypts the backup. Set it, or use Checksum",
+        field_path=".encryption.identityRef",
+    ),
+    Rule(
+        "!has(self.encryption) || self.verify == 'Restore' || !has(self.encryption.identityRef)",
+        "has no effect unless verify is Restore. Remove it: a backup needs only public keys",
+        field_path=".encryption.identityRef",
+    ),
+)

@@ -1,0 +1,91 @@
+"""Checks age keys, for the controllers and for the agent. No message contains an identity or an invalid recipient."""
+
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import islice
+from typing import Self
+
+import pyrage
+
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.problem import Problem
+
+#: A safety snapshot can be encrypted for all identities of a Secret, so this must not exceed `MAX_RECIPIENTS`.
+MAX_IDENTITIES = 32
+_MAX_LISTED_RECIPIENTS = 3
+_IDENTITY_LINE = re.compile(rb"^[ \t]*(AGE-SECRET-KEY-1[0-9A-Z]{58})[ \t\r]*$", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class IdentitySecret:
+    """The name of a Secret with identities, and their public keys."""
+
+    name: str
+    recipients: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, name: str, identities: Iterable[pyrage.x25519.Identity]) -> Self:
+        return cls(name, tuple(str(identity.to_public()) for identity in identities))
+
+
+def parse_identities(files: Iterable[bytes]) -> list[pyrage.x25519.Identity]:
+    """Return the valid identities in files from age-keygen. It stops after one more than `MAX_IDENTITIES`."""
+    lines = (match[1].decode() for content in files for match in _IDENTITY_LINE.finditer(content))
+    identities = []
+    for line in islice(lines, MAX_IDENTITIES + 1):
+        with suppress(pyrage.IdentityError):
+            identities.append(pyrage.x25519.Identity.from_str(line))
+    return identities
+
+
+def describe_invalid_recipient(recipients: Sequence[str]) -> str | None:
+    """Name the first invalid entry of `spec.encryption.recipients`. The CRD cannot verify a key's checksum."""
+    for index, recipient in enumerate(recipients):
+        try:
+            pyrage.x25519.Recipient.from_str(recipient)
+        except pyrage.RecipientError:
+            return (
+                f"The key in spec.encryption.recipients[{index}] is not a valid age public key."
+                " Copy it again from the output of `age-keygen -y FILE`."
+            )
+    return None
+
+
+def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySecret | None) -> Problem | None:
+    """Return why a backup cannot be decrypted, or None if no cause is known.
+
+    Args:
+        recipients: The backup's recipients. Empty if it is not encrypted, or if they are unknown.
+        secret: The Secret that the user named, if any.
+    """
+    if secret is None:
+        message = (
+            f"Backup {backup} is encrypted, and no private key was provided. Name a Secret with the key in"
+            " spec.decryption.identityRef of the EtcdRestore, or spec.bootstrap.decryption.identityRef of a new"
+            f" EtcdCluster. {_describe_recipients(recipients)}"
+        )
+        return Problem(reason=RestoreReason.IDENTITY_REQUIRED, message=message) if recipients else None
+    if not secret.recipients:
+        message = (
+            f"Secret {secret.name} does not exist in this namespace, or has no valid age private key."
+            " Create it from the file that age-keygen wrote. A private key is a line that starts with AGE-SECRET-KEY-1."
+        )
+        return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message)
+    if len(secret.recipients) > MAX_IDENTITIES:
+        message = f"Secret {secret.name} has more than {MAX_IDENTITIES} private keys. Remove those that are not needed."
+        return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message)
+    if recipients and set(recipients).isdisjoint(secret.recipients):
+        message = (
+            f"No private key in Secret {secret.name} can decrypt backup {backup}. Add the matching key to the Secret."
+            f" {_describe_recipients(recipients)}"
+        )
+        return Problem(reason=RestoreReason.IDENTITY_MISMATCH, message=message)
+    return None
+
+
+def _describe_recipients(recipients: Sequence[str]) -> str:
+    omitted = len(recipients) - _MAX_LISTED_RECIPIENTS
+    others = f" and {omitted} more" if omitted > 0 else ""
+    return f"The backup is encrypted for {', '.join(recipients[:_MAX_LISTED_RECIPIENTS])}{others}."
