@@ -48,7 +48,7 @@ class Writers:
     _last_ack: float = 0.0
     _last_ack_by_pod: dict[str, float] = field(default_factory=dict)
     _endpoints: Endpoints = field(init=False)
-    _first_ack: threading.Event = field(default_factory=threading.Event)
+    _acknowledgement: threading.Event = field(default_factory=threading.Event)
     _stop: threading.Event = field(default_factory=threading.Event)
     _thread: threading.Thread = field(init=False)
 
@@ -59,13 +59,18 @@ class Writers:
         self._endpoints.start()
         self._thread = threading.Thread(target=lambda: asyncio.run(self._write()), daemon=True, name="writers")
         self._thread.start()
-        assert self._first_ack.wait(30), f"no write was acknowledged: {self.error_counts}"
+        self.wait_for_write(30)
         return self
 
     def __exit__(self, *_: object) -> None:
         self._stop.set()
         self._thread.join(30)
         self._endpoints.stop()
+
+    def wait_for_write(self, timeout: float) -> None:
+        """Wait until the next write is acknowledged. Raises AssertionError after `timeout` seconds."""
+        self._acknowledgement.clear()
+        assert self._acknowledgement.wait(timeout), f"no write was acknowledged: {self.error_counts}"
 
     def find_lost_keys(self) -> set[str]:
         """Read the acknowledged keys through one member, and return those that are missing."""
@@ -104,7 +109,7 @@ class Writers:
         now = time.monotonic()
         self._record_gap(now)
         self._record_member_gap(member, now)
-        self._first_ack.set()
+        self._acknowledgement.set()
 
     def _record_gap(self, now: float) -> None:
         if self._last_ack:

@@ -4,6 +4,8 @@ The data resembles a kube-apiserver's: tens of thousands of similar objects. The
 save` to the local disk under the same write load. The restore baseline is one `etcdutl snapshot restore` plus the
 startup of three baseline pods. All members share this machine. To show the effect of that, the report includes the
 client latency during the baseline save, and the time of three concurrent baseline restores.
+
+During the restore, clients write through the proxies and keep watches open.
 """
 
 import asyncio
@@ -19,15 +21,17 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
 from devtools import environment, kube
 from devtools.bench.baseline import BENCH_TIMEOUT_SECONDS, NAMESPACE, etcd_cluster
+from devtools.bench.watches import open_watches
 from devtools.endpoints import Endpoints
 from devtools.s3_server import BUCKET, S3Server
+from devtools.writers import Writers
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
@@ -44,6 +48,10 @@ OBJECT_BYTES, CLIENTS = 8 * 1024, 24
 PUT_INTERVAL_SECONDS, LEAD_IN_SECONDS = 0.01, 10.0
 #: How long the bulk loader retries one put.
 PUT_RETRY_SECONDS = 90.0
+#: The interval between writes to one proxy during the restore, which is the resolution of the write gap.
+RESTORE_WRITE_INTERVAL_SECONDS = 0.1
+#: A proxy sends consecutive connections to different members, so each of the three members gets a watch.
+WATCHES_PER_PROXY = 3
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -51,6 +59,8 @@ class Report:
     """Benchmark results. Rates are in snapshot MiB per second, and the `floor` fields are the baseline.
 
     `agent_rss_mib` is the backup agent's peak memory. `restore_floor_of_three_s` uses three concurrent restores.
+    `restore_write_gap_s` is the longest time in which no write through a proxy was acknowledged. `restore_phases_s`
+    divides `restore_s` by the phases of the EtcdRestore. Starting includes the verification, during which etcd serves.
     """
 
     bytes: int
@@ -63,6 +73,8 @@ class Report:
     restore_s: float
     restore_ratio: float
     restore_floor_of_three_s: float
+    restore_write_gap_s: float
+    restore_phases_s: dict[str, float]
     put_p50_ratio_during_backup: float
     put_p50_ratio_during_save_floor: float
 
@@ -95,7 +107,8 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
         )
         snapshot.unlink()
         memory = _peak_memory(cluster)
-        restore_seconds = _time_restore(cluster)
+        restore_phases, write_gap_seconds = _time_restore(cluster, store)
+    restore_seconds = sum(restore_phases.values())
     return Report(
         bytes=size,
         stored_bytes=status["storedBytes"],
@@ -107,6 +120,8 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
         restore_s=round(restore_seconds, 2),
         restore_ratio=round(restore_seconds / (single_restore_seconds + startup_seconds), 2),
         restore_floor_of_three_s=round(triple_restore_seconds + startup_seconds, 2),
+        restore_write_gap_s=round(write_gap_seconds, 2),
+        restore_phases_s={phase: round(seconds, 2) for phase, seconds in restore_phases.items()},
         put_p50_ratio_during_backup=round(puts.median("backup") / puts.median("before"), 2),
         put_p50_ratio_during_save_floor=round(puts.median("save") / puts.median("before"), 2),
     )
@@ -226,7 +241,8 @@ def _time_etcd_tool(command: list[str]) -> float:
 def _time_backup(cluster: kube.Cluster, store: kube.Manifest) -> tuple[float, kube.Manifest]:
     """Apply an EtcdBackup without verification. Return the seconds until it is complete, and its status."""
     spec = {"clusterRef": {"name": NAME}, "store": store, "verify": "None"}
-    return _time_until_state(cluster, "EtcdBackup", "etcdbackups", spec, "Completed")
+    phases, status = _time_phases(cluster, "EtcdBackup", "etcdbackups", spec)
+    return sum(phases.values()), status
 
 
 def _peak_memory(cluster: kube.Cluster) -> int:
@@ -237,31 +253,48 @@ def _peak_memory(cluster: kube.Cluster) -> int:
     return int(match[1])
 
 
-def _time_restore(cluster: kube.Cluster) -> float:
-    """Apply an EtcdRestore, and return the seconds until all members serve the verified data."""
-    backup = cluster.get("etcdbackups", NAMESPACE, NAME)
-    assert backup is not None
-    source = {"location": {"store": backup["spec"]["store"], "name": NAME}}
+def _time_restore(cluster: kube.Cluster, store: kube.Manifest) -> tuple[dict[str, float], float]:
+    """Restore the backup while clients use the proxies. Return the seconds of each phase, and of the write gap."""
+    source = {"location": {"store": store, "name": NAME}}
     spec = {"clusterRef": {"name": NAME}, "from": source, "safetySnapshot": False}
-    return _time_until_state(cluster, "EtcdRestore", "etcdrestores", spec, "Completed")[0]
+    proxies = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME, application="etcd-proxy").read()
+    writers = Writers(
+        cluster=cluster,
+        namespace=NAMESPACE,
+        name=NAME,
+        application="etcd-proxy",
+        interval_seconds=RESTORE_WRITE_INTERVAL_SECONDS,
+    )
+    with writers, open_watches(list(proxies.values()) * WATCHES_PER_PROXY):
+        phases, _ = _time_phases(cluster, "EtcdRestore", "etcdrestores", spec)
+        # The operator reaches the members directly, so the restore can complete before the proxies have found them.
+        writers.wait_for_write(BENCH_TIMEOUT_SECONDS)
+    return phases, writers.longest_gap
 
 
-def _time_until_state(
-    cluster: kube.Cluster, kind: str, plural: str, spec: kube.Manifest, state: str
-) -> tuple[float, kube.Manifest]:
-    """Apply an object. Return the seconds until it reaches `state`, and its status."""
+def _time_phases(
+    cluster: kube.Cluster, kind: str, plural: str, spec: kube.Manifest
+) -> tuple[dict[str, float], kube.Manifest]:
+    """Apply an object and wait until it is Completed. Return the seconds in each earlier phase, and its status.
 
-    def is_finished(observed: kube.Manifest) -> bool:
-        return observed.get("status", {}).get("phase") in (state, "Failed")
-
+    The time before the first status counts as Pending.
+    """
     manifest = {"apiVersion": "externaletcd.io/v1alpha1", "kind": kind, "metadata": {"name": NAME}, "spec": spec}
-    started = time.monotonic()
+    seconds_by_phase: dict[str, float] = {}
+    phase, observed_at = "Pending", time.monotonic()
+
+    def record_phase(observed: kube.Manifest) -> bool:
+        nonlocal phase, observed_at
+        now = time.monotonic()
+        seconds_by_phase[phase] = seconds_by_phase.get(phase, 0.0) + now - observed_at
+        phase = observed.get("status", {}).get("phase", phase)
+        observed_at = now
+        return phase in ("Completed", "Failed")
+
     cluster.apply(manifest, namespace=NAMESPACE)
-    result = cluster.wait_for_one(is_finished, plural, NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
-    elapsed = time.monotonic() - started
-    status: kube.Manifest = result["status"]
-    assert status["phase"] == state, f"{kind}: {status}"
-    return elapsed, status
+    result = cluster.wait_for_one(record_phase, plural, NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
+    assert phase == "Completed", f"{kind}: {result['status']}"
+    return seconds_by_phase, result["status"]
 
 
 @dataclass(kw_only=True, slots=True)
@@ -294,6 +327,7 @@ class PutLatencyProbe:
                 number += 1
                 phase, started_at = self.phase, time.monotonic()
                 key = f"/registry/leases/{number % 100}".encode()
-                await client.put(self.endpoints[number % len(self.endpoints)], key, b"x" * 512, timeout=10)
+                with suppress(EtcdError):  # A put that fails during an election must not end the measurement.
+                    await client.put(self.endpoints[number % len(self.endpoints)], key, b"x" * 512, timeout=10)
                 self.latencies.setdefault(phase, []).append(time.monotonic() - started_at)
                 await asyncio.sleep(PUT_INTERVAL_SECONDS)
