@@ -121,7 +121,7 @@ class StoreKube:
 
     async def apply(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         if dry_run:
-            self.check()
+            self._admit(f"apply {manifest['kind']}")
             return manifest
         return self._write_object(f"apply {manifest['kind']}", lambda: self._store.apply(manifest))
 

@@ -4,15 +4,18 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden
 from etcd_operator.clients.kube.resources import PVCS, RESOURCEQUOTAS, resource_of
 from etcd_operator.controllers.cluster.execute.resource_quota import Usage, exceeded_quota, requested_above_quota
-from etcd_operator.controllers.cluster.plan.common.steps import Check, CheckDeletion, CheckReplacement
+from etcd_operator.controllers.cluster.plan.common.steps import Check, CheckApply, CheckDeletion, CheckReplacement
 
 
 async def run_check(kube: Kube, check: Check) -> None:
     """Raise KubeError unless the check passes."""
-    if isinstance(check, CheckDeletion):
-        await check_deletion(kube, check)
-    else:
-        await check_replacement(kube, check)
+    match check:
+        case CheckDeletion():
+            await check_deletion(kube, check)
+        case CheckReplacement():
+            await check_replacement(kube, check)
+        case CheckApply():
+            await kube.apply(check.manifest, dry_run=True)
 
 
 async def check_deletion(kube: Kube, check: CheckDeletion) -> None:

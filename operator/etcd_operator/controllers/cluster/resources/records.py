@@ -143,6 +143,7 @@ class Restore:
         source: For a rollback, the directory to read on its only member. "" while the logs of `members` are compared.
         unreadable_directories: The directories that a rollback could not read, as `member/directory`.
         staged_claim_uids: UIDs of the staged claims, in the order of `members`.
+        pod_uids: UIDs of the members' pods when Stopping began. Only these get a short grace period.
         retained_directories: See `Restored`.
         highest_revision: The highest known revision of the current cluster.
         revision: From the backup's manifest, as are `latest_revision` and `keys`. They are 0 or `None` for a rollback.
@@ -166,6 +167,7 @@ class Restore:
     source: str = ""
     unreadable_directories: tuple[str, ...] = ()
     staged_claim_uids: tuple[str, ...] = ()
+    pod_uids: tuple[str, ...] = ()
     retained_directories: tuple[str, ...] = ()
     highest_revision: int = 0
     revision: int = 0

@@ -131,6 +131,8 @@ def _action(step: steps.Step | steps.Check) -> str:
             return f"delete {step.old['kind']} {step.old['metadata']['name']} (dry run)"
         case steps.CheckReplacement():
             return f"replace {step.old['kind']} {step.old['metadata']['name']} (a dry run was rejected)"
+        case steps.CheckApply():
+            return f"apply {step.manifest['kind']} {step.manifest['metadata']['name']} (dry run)"
         case steps.DeleteCopy():
             return f"delete Secret {'/'.join(step.target)}"
         case steps.RecordBootstrap() | steps.SetFinalizers():

@@ -5,6 +5,7 @@ Quorum recovery and restore both replace the member list. That is safe only afte
 
 from collections.abc import Iterable
 from dataclasses import replace
+from datetime import timedelta
 
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Plan, Step
 from etcd_operator.controllers.cluster.resources.config_map import config_map
@@ -16,6 +17,9 @@ from etcd_operator.controllers.cluster.state.observation import ObjectsByName
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import Pod
+
+#: How long after the end of a pod's grace period a healthy node may take to remove it.
+POD_REMOVAL_DELAY = timedelta(seconds=15)
 
 
 def record_desired_state(desired: DesiredCluster, reason: str) -> Plan:
@@ -73,8 +77,7 @@ def describe_pending_shutdown(state: ClusterState, pods: Iterable[Pod]) -> str |
 def describe_stopping_pod(state: ClusterState, pod: Pod) -> str:
     """Describe the progress of a pod that must terminate."""
     name, node = pod.name, pod.node
-    # A healthy node stops the pod within its grace period.
-    if pod.deleted_at is None or state.observed.at < pod.deleted_at:
+    if pod.deleted_at is None or state.observed.at < pod.deleted_at + POD_REMOVAL_DELAY:
         return f"Waiting for pod {name} to stop."
     hint = f" If node {node} is permanently shut down, delete the Node." if node else ""
     return f"Pod {name} is still terminating.{hint}"

@@ -315,7 +315,14 @@ class CheckReplacement:
     new: Manifest
 
 
-Check = CheckDeletion | CheckReplacement
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CheckApply:
+    """Verify with a dry run that the operator may apply an object."""
+
+    manifest: Manifest
+
+
+Check = CheckDeletion | CheckReplacement | CheckApply
 MembershipStep = AddMember | RemoveMember | PromoteMember | MoveLeader
 EtcdStep = MembershipStep | DisarmAlarm | Defragment | CommitDatabase | FillLog | EnableDowngrade | CancelDowngrade
 VolumeStep = ExpandVolume | RetainVolume | SetOwner

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from etcd_operator.controllers.cluster.plan.common.admission import with_checks
 from etcd_operator.controllers.cluster.plan.common.shutdown import (
     correct_stateful_set,
     describe_pending_shutdown,
@@ -10,7 +11,7 @@ from etcd_operator.controllers.cluster.plan.common.shutdown import (
     record_desired_state,
     record_restore,
 )
-from etcd_operator.controllers.cluster.plan.common.steps import Plan
+from etcd_operator.controllers.cluster.plan.common.steps import CheckApply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.restore.request import (
     bootstrap_history_entry,
     describe_cutover_blocker,
@@ -20,6 +21,7 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
 from etcd_operator.controllers.cluster.plan.storage.cluster_id import record_new_cluster_id
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored
+from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member
 from etcd_operator.controllers.cluster.state.members import Quorum
@@ -31,6 +33,8 @@ from etcd_operator.core.kube.timestamps import timestamp
 
 #: How long the cluster may stay down while an unreachable node does not confirm that its pods have terminated.
 CUTOVER_SHUTDOWN_TIMEOUT = timedelta(seconds=60)
+#: The shortest grace period with which the kubelet still confirms that the processes have ended. It rounds up to 2 s.
+CUTOVER_POD_GRACE_SECONDS = 1
 #: etcd's default limit on the number of keys that one transaction writes (max-txn-ops).
 KEYS_PER_REVISION = 128
 
@@ -59,7 +63,7 @@ def _stop_members(state: ClusterState, restore: Restore) -> Plan:
     if any(task_of(pod, Purpose.RESTORE) and not pod.is_terminating for pod in pods_using_member_volumes(state)):
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
     if steps := correct_stateful_set(state, "Stopping the members to switch to the restored data."):
-        return Plan(steps=steps)
+        return _scale_to_zero(state, restore, steps)
     if wait_reason := describe_pending_shutdown(state, pods_using_member_volumes(state)):
         node_problem, since = describe_cutover_blocker(state), datetime.fromisoformat(restore.since)
         if node_problem and state.observed.at - since >= CUTOVER_SHUTDOWN_TIMEOUT:
@@ -73,6 +77,25 @@ def _stop_members(state: ClusterState, restore: Restore) -> Plan:
     return record_desired_state(
         _cluster_after_cutover(state, restore), "All members have stopped. Switching to the restored data."
     )
+
+
+def _scale_to_zero(state: ClusterState, restore: Restore, scale_steps: tuple[Step, ...]) -> Plan:
+    """Scale the StatefulSet to zero, and delete its pods with a short grace period at the same time.
+
+    A member whose peers stop with it takes up to 14 s to exit (observed with open watches). Killing it loses nothing,
+    because acknowledged writes are in its log. The deletions cannot wait for the next reconcile: the kubelet does not
+    shorten a shutdown that the StatefulSet controller has started (SyncTerminatingPod in pkg/kubelet).
+
+    If scaling fails despite the dry run, the members restart with their current data. Their new pods are not deleted,
+    so this happens only once.
+    """
+    deletions = tuple(
+        Delete.of(pod, "All members stop for the restore.", grace_seconds=CUTOVER_POD_GRACE_SECONDS)
+        for pod in state.observed.objects.pods.values()
+        if pod.uid in restore.pod_uids and not pod.is_terminating
+    )
+    checks = [CheckApply(manifest=stateful_set(state.desired))] if deletions else []
+    return with_checks(state, Plan(steps=(*deletions, *scale_steps)), checks)
 
 
 def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredCluster:

@@ -4,7 +4,8 @@ Each state of a restore is recorded on the ConfigMap and the StatefulSet before 
 
 - Staging: Staging pods write the restored data to a new directory on each volume. The members keep serving, and other
   rules take priority. A volume that is replaced meanwhile is staged again.
-- Stopping: All volumes are staged, and the members stop. The live data is unchanged, and the request can be withdrawn.
+- Stopping: All volumes are staged, and the members are killed. Their data is intact, and the request can be
+  withdrawn.
 - Switching: One ConfigMap write has switched the members to the restored cluster, whose IDs derive from its token. The
   claims and the status are then updated to match.
 - Starting: The members start, and normal healing applies.
@@ -359,6 +360,7 @@ def _begin_cutover(state: ClusterState, restore: Restore, volumes: list[StagingV
         phase="Stopping",
         since=timestamp(state.observed.at),
         staged_claim_uids=tuple(volume.claim.uid for volume in volumes if volume.claim),
+        pod_uids=tuple(member.pod.uid for member in state.membership.members if member.pod),
         retained_directories=tuple(
             f"{old_member.name}/{desired.member_record(old_member.name).directory_id}"
             for old_member in state.membership.members

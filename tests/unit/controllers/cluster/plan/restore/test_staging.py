@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply
+from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, CheckApply, Delete
 from etcd_operator.controllers.cluster.plan.restore.request import (
     hash_restore_request,
     pending_restore_request,
@@ -242,9 +242,15 @@ def test_members_stop_once_all_volumes_are_staged() -> None:
     observed = apply_record(observed)
     assert progress(observed).phase == "Stopping"
     observed = replace(observed, objects=replace(observed.objects, other_pods={}))
-    (stop,) = plan_for(observed).steps
+    *deletions, stop = plan_for(observed).steps
+    assert [(step.name, step.grace_seconds) for step in deletions if isinstance(step, Delete)] == [
+        (member, 1) for member in NAMES.members(3)
+    ]
+    (check,) = plan_for(observed).checks
     assert isinstance(stop, Apply)
+    assert isinstance(check, CheckApply)
     assert (stop.manifest["kind"], stop.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
+    assert check.manifest["spec"] == stop.manifest["spec"]
 
 
 def shutdown_in_progress() -> Observation:
@@ -254,7 +260,7 @@ def shutdown_in_progress() -> Observation:
         observed = with_pod_result(observed, pod, agent_result(FETCH_RESULT))
     observed = apply_record(observed)
     observed = replace(observed, objects=replace(observed.objects, other_pods={}))
-    (stop,) = plan_for(observed).steps
+    stop = plan_for(observed).steps[-1]
     assert isinstance(stop, Apply)
     return with_object(observed, "stateful_sets", live(stop.manifest))
 
@@ -313,6 +319,14 @@ def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) 
     assert {member_record["revision"] for member_record in member_records} == {
         desired.target_revision if upgraded == 3 else desired.revision
     }
+
+
+@pytest.mark.parametrize(("overdue_seconds", "suspects_node"), [(3, False), (20, True)])
+def test_node_is_not_suspected_right_after_the_short_grace_period(overdue_seconds: int, suspects_node: bool) -> None:
+    observed = shutdown_in_progress()
+    pod = merged(observed.objects.pods["a-0"].raw, {"metadata": {"deletionTimestamp": timestamp(NOW)}})
+    observed = replace(with_object(observed, "pods", pod), at=NOW + timedelta(seconds=overdue_seconds))
+    assert ("delete the Node" in plan_for(observed).waiting) == suspects_node
 
 
 def test_stalled_shutdown_is_reported() -> None:
