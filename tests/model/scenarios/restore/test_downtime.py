@@ -1,19 +1,25 @@
 """A restore keeps its outage short, and a fault while the members stop costs at most one restart."""
 
+import asyncio
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import dataclass, field, replace
 
 import pytest
 
 from etcd_operator.clients.kube.errors import Invalid
+from etcd_operator.controllers.cluster.observe import restore
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, KeyHash
 from etcd_operator.core.kube.names import SKIP_ADMISSION_CHECK
-from model.scenarios.builders import run
+from model.scenarios.builders import run, run_until
 from model.scenarios.builders_restore import (
     assert_restore_result,
     cluster_with_backup,
     run_until_restore_state,
     writes_in_backup,
 )
+from model.simulator.etcd_client import ModelClient
 from model.simulator.operator import Fault
 from model.simulator.world import World
 
@@ -73,3 +79,62 @@ def test_denied_scaling_restarts_the_members_at_most_once(world: World, dry_run:
     world.tick(30)
     world.settle()
     assert_restore_result(world, "Completed", has=writes_in_backup(world))
+
+
+@dataclass
+class SlowHashes:
+    """The hash requests that the members have received. Each waits until the test calls `finish`."""
+
+    requests: list[asyncio.Future[str]] = field(default_factory=list)
+
+    def finish(self, world: World, outcome: str = "equal") -> None:
+        """Wait for the next request, check that it is the only one, and answer it."""
+        run_until(world, lambda: not all(request.done() for request in self.requests))
+        run(world, 3)
+        (request,) = (request for request in self.requests if not request.done())
+        request.set_result(outcome)
+
+
+@pytest.fixture
+def hashes(monkeypatch: pytest.MonkeyPatch) -> SlowHashes:
+    hashes, hash_kv = SlowHashes(), ModelClient.hash_kv
+
+    async def slow_hash_kv(client: ModelClient, endpoint: Endpoint, revision: int = 0, **_: float) -> KeyHash:
+        result = await hash_kv(client, endpoint, revision)
+        hashes.requests.append(asyncio.get_running_loop().create_future())
+        outcome = await hashes.requests[-1]
+        if outcome == "timeout":
+            raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
+        return replace(result, hash=result.hash + 1) if outcome == "different" else result
+
+    monkeypatch.setattr(ModelClient, "hash_kv", slow_hash_kv)
+    monkeypatch.setattr(restore, "HASH_WAIT_SECONDS", 0.001)
+    return hashes
+
+
+def test_slow_members_are_hashed_once_and_one_at_a_time(world: World, hashes: SlowHashes) -> None:
+    for _ in range(3):
+        hashes.finish(world)
+    run_until_restore_state(world, "Completed")
+    assert len(hashes.requests) == 3
+
+
+def test_comparison_continues_while_the_hashing_member_does_not_respond(world: World, hashes: SlowHashes) -> None:
+    hashes.finish(world)
+    run_until(world, lambda: len(hashes.requests) == 2)
+    world.etcd.processes["a-1"].frozen = True
+    run(world, 3)
+    world.etcd.processes["a-1"].frozen = False
+    for _ in range(2):
+        hashes.finish(world)
+    run_until_restore_state(world, "Completed")
+    assert len(hashes.requests) == 3
+
+
+@pytest.mark.parametrize("outcome", ["timeout", "different"])
+def test_comparison_without_a_match_is_repeated(world: World, hashes: SlowHashes, outcome: str) -> None:
+    for result in (outcome, "equal", "equal", "equal", "equal"):
+        hashes.finish(world, result)
+    assert world.restore["phase"] == "Starting"
+    hashes.finish(world)
+    run_until_restore_state(world, "Completed")

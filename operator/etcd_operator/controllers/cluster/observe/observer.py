@@ -64,6 +64,7 @@ class Observer:
     def forget(self, namespace: str, name: str) -> None:
         """Drop what is cached for a deleted EtcdCluster."""
         self._members.forget(namespace, name)
+        self._restores.forget(namespace, name)
 
     def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
         """Return the client endpoints of the running members, by name."""

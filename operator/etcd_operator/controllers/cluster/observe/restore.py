@@ -19,6 +19,9 @@ from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
 from etcd_operator.core.kube.names import RESTORE
 from etcd_operator.core.problem import Problem
 
+#: How long one reconcile waits for the hash comparison.
+HASH_WAIT_SECONDS = 1.0
+
 
 def has_active_restore(cluster: EtcdCluster, objects: Objects) -> bool:
     """Whether a restore is requested or in progress."""
@@ -45,8 +48,8 @@ class RestoreObserver:
     def __init__(self, kube: Kube, etcd: EtcdClient) -> None:
         self._kube = kube
         self._etcd = etcd
-        #: The running hash comparison of each cluster.
-        self._comparisons: dict[tuple[str, str], asyncio.Task[RestoredKeys]] = {}
+        #: By cluster, the member IDs of the last hash comparison, and its task.
+        self._comparisons: dict[tuple[str, str], tuple[set[int], asyncio.Task[RestoredKeys]]] = {}
 
     async def resolve_backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, Problem | None]:
         """Resolve the bootstrap backup into a restore request or a problem. Both are None if no backup is needed."""
@@ -67,25 +70,45 @@ class RestoreObserver:
     ) -> RestoredKeys | None:
         """Return the key hashes and key count of newly restored members, or None until all have responded.
 
+        Hashing can outlast a reconcile, and can make a member too slow to respond. The comparison continues meanwhile.
+        A match is reused until the members change, because the reconciler observes again before it records the result.
+
         Raises `EtcdError` if etcd denies access.
         """
         key = (cluster.metadata.namespace, cluster.metadata.name)
         sections = (record.restored for record in _cluster_records(objects))
-        is_starting = any(isinstance(restored, Restored) and restored.phase == "Starting" for restored in sections)
-        reports = [answer.status for answer in answers.values() if answer.status and answer.linearizable]
-        if not is_starting or not reports or len(reports) < len(objects.pods):
-            if (stale := self._comparisons.pop(key, None)) is not None:
-                stale.cancel()
+        if not any(isinstance(restored, Restored) and restored.phase == "Starting" for restored in sections):
+            self.forget(*key)
             return None
-        if key not in self._comparisons:
+        reports = [answer.status for answer in answers.values() if answer.status and answer.linearizable]
+        if not reports or len(reports) < len(objects.pods):
+            return None
+        member_ids = {report.member_id for report in reports}
+        if key not in self._comparisons or self._comparisons[key][0] != member_ids:
+            self.forget(*key)
             revision = min(report.revision for report in reports)
-            self._comparisons[key] = asyncio.create_task(self._compare(endpoints(), revision))
-        task = self._comparisons[key]
-        await asyncio.wait({task}, timeout=1.0)
-        return self._comparisons.pop(key).result() if task.done() else None
+            self._comparisons[key] = (member_ids, asyncio.create_task(self._compare(endpoints(), revision)))
+        task = self._comparisons[key][1]
+        await asyncio.wait({task}, timeout=HASH_WAIT_SECONDS)
+        if not task.done():
+            return None
+        if task.exception() or task.result().hashes.keys() != answers.keys() or task.result().differ:
+            self.forget(*key)
+        return task.result()
+
+    def forget(self, namespace: str, name: str) -> None:
+        """Cancel and drop the cluster's hash comparison."""
+        if comparison := self._comparisons.pop((namespace, name), None):
+            comparison[1].cancel()
 
     async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int) -> RestoredKeys:
-        hashes = await fetch_key_hashes(self._etcd, endpoints, revision)
+        """Hash one member at a time, so that the others keep serving.
+
+        A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc).
+        """
+        hashes: dict[str, KeyHash] = {}
+        for name, endpoint in endpoints.items():
+            hashes |= await fetch_key_hashes(self._etcd, {name: endpoint}, revision)
         try:
             return RestoredKeys(hashes=hashes, count=await self._count_keys(endpoints, hashes))
         except EtcdError:

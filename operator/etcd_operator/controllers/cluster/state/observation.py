@@ -170,6 +170,11 @@ class RestoredKeys:
     hashes: Mapping[str, KeyHash]
     count: int | None
 
+    @property
+    def differ(self) -> bool:
+        """Whether the members have different keys, or a compaction occurred between the requests."""
+        return len({(key_hash.hash, key_hash.compact_revision) for key_hash in self.hashes.values()}) > 1
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:

@@ -238,6 +238,6 @@ def _key_hash_problem(state: ClusterState) -> str | None:
     voters = {member.name for member in state.membership.voters}
     if missing := sorted(voters - key_report.hashes.keys()):
         return f"Waiting for the key hash of {', '.join(missing)}."
-    if len({(key_hash.hash, key_hash.compact_revision) for key_hash in key_report.hashes.values()}) > 1:
+    if key_report.differ:
         return "The members' keys differ. The comparison will be repeated."
     return None
