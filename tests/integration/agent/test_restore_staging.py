@@ -12,12 +12,18 @@ from pathlib import Path
 import pytest
 from aetcd import rpc
 
+from etcd_operator.api.store import Store
 from etcd_operator.controllers.cluster.plan.restore.rollback import diagnose_rollback_pod
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import StagingTarget, rollback_pod
+from etcd_operator.controllers.cluster.resources.helpers.staging_pod import (
+    StagingTarget,
+    build_staging_pod,
+    rollback_pod,
+)
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Recovery, Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
+from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
@@ -43,12 +49,14 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
         revision_bump=REVISION_BUMP,
         source="i1",
     )
-    pod = rollback_pod(
-        desired,
-        restore,
-        Restored(id="one", phase="Completed", since="", version=desired.spec.version),
-        StagingTarget(member=MEMBER_NAME, node="", image="operator:1", marker=""),
-    )
+    target = StagingTarget(member=MEMBER_NAME, node="", image="operator:1", marker="")
+    restored = Restored(id="one", phase="Completed", since="", version=desired.spec.version)
+    pod = rollback_pod(desired, restore, restored, target)
+    if operation == "restore":  # The snapshot of the old data takes the place of the download.
+        access = store_access(Store.model_validate({"s3": {"bucket": "b"}}), "old")
+        pod["spec"]["initContainers"][-1] = build_staging_pod(desired, restore, access, target)["spec"][
+            "initContainers"
+        ][-1]
     if operation == "recovery":
         recovery = Recovery(
             quorum_lost_at="",
@@ -122,7 +130,7 @@ async def write_then_kill_members(etcd: LocalEtcd) -> None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize("operation", ["rollback", "recovery"])
+@pytest.mark.parametrize("operation", ["restore", "rollback", "recovery"])
 async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
     tmp_path: Path, version: str, operation: str
 ) -> None:

@@ -67,7 +67,9 @@ def build_staging_pod(
     fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", max_revision)
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
-    return _pod(desired, target, [fetch, *_restore_containers(desired, restore, target.member, target.image)], access)
+    etcdutl, finish = _restore_containers(desired, restore, target.member, target.image)
+    etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum.
+    return _pod(desired, target, [fetch, etcdutl, finish], access)
 
 
 def rollback_log_pod(desired: DesiredCluster, source: str, target: StagingTarget) -> Manifest:

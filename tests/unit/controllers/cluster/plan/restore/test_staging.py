@@ -155,6 +155,7 @@ def test_staging_pod_restores_member_with_revision_bump() -> None:
     assert "--name=a-1" in command
     assert "--initial-cluster-token=a-fresh" in command
     assert "--mark-compacted" in command
+    assert "--skip-hash-check" in command
     assert f"--bump-revision={revision_bump(source=0, highest=50, now=NOW, configured=None)}" in command
     assert pod["spec"]["nodeName"] == "node-a-1"
 
