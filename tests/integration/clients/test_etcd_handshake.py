@@ -3,16 +3,18 @@
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
+from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.controllers.cluster.observe.identity import IdentityCache
+from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.pki.inspection import inspect
-from etcd_operator.core.pki.issuing import generate_ca
+from etcd_operator.core.pki.issuing import generate_ca, issue
 from integration.etcd_processes import VERSIONS, LocalEtcd, issue_test_certificate, local_etcd
 
 CLIENT_PORT_INDEX, PEER_PORT_INDEX = 3, 1
@@ -110,3 +112,24 @@ async def test_peer_port_rejects_other_certificates_of_its_ca(tmp_path: Path, ve
         }
         handshakes = await probe_tls(targets, timeout=5)
     assert {name for name in targets if handshakes[name].accepted} == {"peer"}
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_handshake_during_a_certificate_update_needs_an_unchanged_key(tmp_path: Path, version: str) -> None:
+    """Replacing only the key file gives what etcd reads if the kubelet updates both files between its two reads."""
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        key_file = etcd.tls / "server" / "tls.key"
+
+        async def connect_during_update(key_pem: bytes | None) -> None:
+            now, day = datetime.now(UTC), timedelta(days=1)
+            leaf = issue(
+                etcd.client_ca, common_name="a", now=now, lifetime=day, server=True, client=True, key_pem=key_pem
+            )
+            key_file.write_bytes(leaf.key_pem)
+            async with EtcdClient() as client:
+                await client.status(etcd.endpoint("m0"))
+
+        await connect_during_update(key_file.read_bytes())
+        with pytest.raises(EtcdError, match="the TLS handshake failed"):
+            await connect_during_update(None)

@@ -17,6 +17,7 @@ from etcd_operator.core.pki.inspection import (
     MANAGED_CA_ORGANIZATION,
     MAX_COMMON_NAME_CHARS,
     PKIError,
+    SigningKey,
     load_certificate,
     load_key,
 )
@@ -69,8 +70,9 @@ def issue(
     ip_addresses: Iterable[str] = (),
     server: bool,
     client: bool,
+    key_pem: bytes | None = None,
 ) -> KeyPair:
-    """Issue a certificate with a new key. It expires no later than the CA.
+    """Issue a certificate for `key_pem`, or by default for a new key. It expires no later than the CA.
 
     A member's certificate needs both usages, because etcd's JSON gateway presents it as a client. An empty
     `common_name` gives an empty subject. Raises `PKIError` if the CA is unreadable or expired, or if a name is invalid.
@@ -79,7 +81,7 @@ def issue(
     not_after = min(now + lifetime, signer.not_valid_after_utc)
     if not_after <= now:
         raise PKIError(f"the CA expired at {signer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
-    key = ec.generate_private_key(ec.SECP256R1())
+    key = load_key(key_pem) if key_pem else ec.generate_private_key(ec.SECP256R1())
     builder = (
         _builder(
             key, _name(common_name), issuer=signer.subject, not_before=now - CLOCK_SKEW_ALLOWANCE, not_after=not_after
@@ -114,7 +116,7 @@ def signing_request(
 
 
 def _builder(
-    key: ec.EllipticCurvePrivateKey, subject: x509.Name, *, issuer: x509.Name, not_before: datetime, not_after: datetime
+    key: SigningKey, subject: x509.Name, *, issuer: x509.Name, not_before: datetime, not_after: datetime
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
@@ -178,7 +180,7 @@ def _pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def _key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def _key_pem(key: SigningKey) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

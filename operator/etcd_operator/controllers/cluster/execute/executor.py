@@ -51,6 +51,7 @@ from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import CLUSTER_LABEL, DIGEST, Manifest
 from etcd_operator.core.kube.secrets import with_secret_type
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.pki.inspection import inspect
 from etcd_operator.core.pki.issuing import generate_ca, generate_key, issue, signing_request
 from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
 
@@ -298,16 +299,20 @@ async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
 
 
 async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
-    request = step.request
+    request, now = step.request, _signing_time(executor)
+    lifetime = timedelta(seconds=step.desired.spec.tls.certificate_duration.total_seconds())
+    if step.amends:
+        lifetime = min(lifetime, inspect(step.amends.cert_pem).not_after - now)
     leaf = issue(
         step.ca,
         common_name=request.common_name,
-        now=_signing_time(executor),
-        lifetime=timedelta(seconds=step.desired.spec.tls.certificate_duration.total_seconds()),
+        now=now,
+        lifetime=lifetime,
         dns_names=request.dns_names,
         ip_addresses=request.ip_addresses,
         server=request.server,
         client=True,
+        key_pem=step.amends.key_pem if step.amends else None,
     )
     data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.extra_data}
     manifest = secret(step.desired, request.secret, data, issued_at=_local_timestamp(executor))

@@ -59,13 +59,17 @@ class IssueCA:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class IssueLeaf:
-    """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle."""
+    """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle.
+
+    `amends`: the certificate whose private key and expiry the new one keeps. `None` renews both.
+    """
 
     desired: DesiredCluster
     request: LeafRequest
     ca: KeyPair
     extra_data: dict[str, bytes]
     reason: str
+    amends: KeyPair | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -8,6 +8,7 @@ If the CA belongs to a cert-manager issuer, `requests` asks for the certificates
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
@@ -257,9 +258,8 @@ def leaf_certificate_steps(
     data = observed.objects.secret_data(request.secret)
     if reason := issuance_reason(observed, desired, request, signer):
         if isinstance(signer.signer, KeyPair):
-            return (
-                IssueLeaf(desired=desired, request=request, ca=signer.signer, extra_data=extra_data, reason=reason),
-            )
+            step = IssueLeaf(desired=desired, request=request, ca=signer.signer, extra_data=extra_data, reason=reason)
+            return (replace(step, amends=_amendable_certificate(observed, desired, request, signer)),)
         if isinstance(leaf := read_leaf_answer(observed, desired, request, signer, signer.signer), KeyPair):
             data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **extra_data}
             manifest = secret(desired, request.secret, data, issued_at=timestamp(observed.at))
@@ -276,6 +276,24 @@ def leaf_certificate_steps(
     elif signer.phase is Phase.DROP:
         reason = f"Removing the old {request.side} CA from Secret {request.secret}."
     return (Apply(manifest=manifest, absent=False, reason=reason),)
+
+
+def _amendable_certificate(
+    observed: Observation, desired: DesiredCluster, request: LeafRequest, signer: StoredCA
+) -> KeyPair | None:
+    """Return the existing certificate and key if only the certificate's names must change.
+
+    etcd reads the certificate and then the key at every handshake (NewCert in client/pkg/tlsutil). The handshake fails
+    if the kubelet mounts a new pair in between. Names change just when a new cluster gets its first clients, so that
+    change keeps the key. It also keeps the expiry, so that the key is still replaced on schedule.
+    """
+    data = observed.objects.secret_data(request.secret)
+    current = KeyPair(cert_pem=data.get("tls.crt", b""), key_pem=data.get("tls.key", b""))
+    if key_pair_problem(current.cert_pem, current.key_pem, signer.signer.cert_pem):
+        return None
+    info = inspect(current.cert_pem)
+    same_names = replace(request, dns_names=info.dns_names, ip_addresses=info.ip_addresses)
+    return None if _replacement_reason(observed, desired, same_names, current, signer) else current
 
 
 def read_leaf_answer(
