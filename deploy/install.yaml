@@ -1901,6 +1901,9 @@ spec:
               access:
                 memberExposure: Internal
                 networkPolicy: Managed
+              defragmentation:
+                minUnusedPercent: 45
+                minUnusedSize: 100Mi
               healing:
                 oldDataRetention: 168h
                 replaceAfter: 5m
@@ -2804,6 +2807,78 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              defragmentation:
+                default:
+                  minUnusedPercent: 45
+                  minUnusedSize: 100Mi
+                description: Automatic defragmentation of the database files. A change restarts no member.
+                properties:
+                  automatic:
+                    description: Whether the operator defragments by itself. If omitted, it does so unless the cluster
+                      has only one member.
+                    type: boolean
+                  minUnusedPercent:
+                    default: 45
+                    description: 'Percentage of a database file that must be unused. Both minimums must hold for
+                      ten minutes.
+
+
+                      Neither applies to a file above 80% of the quota. It is defragmented as soon as that frees
+                      10% of the quota.'
+                    maximum: 99
+                    minimum: 10
+                    type: integer
+                  minUnusedSize:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    default: 100Mi
+                    description: Amount of space in a database file that must be unused.
+                    maxLength: 32
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a quantity of at least 1Mi, such as 100Mi
+                      rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''1Mi''))
+                        >= 0'
+                  window:
+                    description: When automatic defragmentation may run. If omitted, at any time. A file above 90%
+                      of the quota does not wait.
+                    properties:
+                      duration:
+                        default: 1h
+                        description: How long the window stays open. A member that has started finishes after the
+                          window closes.
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a duration of at least 1m, such as 2h
+                          rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
+                      schedule:
+                        description: When the window opens, as a cron expression such as "0 2 * * 6" for Saturdays
+                          at 02:00.
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: must be a cron expression of five fields (minute, hour, day of month, month,
+                            day of week), such as */30 * * * * for every half hour, or @hourly, @daily, @weekly,
+                            @monthly, @yearly
+                          rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|([*]|[0-5]?[0-9](-[0-5]?[0-9])?)(/[0-9]{1,2})?(,([*]|[0-5]?[0-9](-[0-5]?[0-9])?)(/[0-9]{1,2})?)*
+                            +([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[0-9]{1,2})?(,([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[0-9]{1,2})?)*
+                            +([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[0-9]{1,2})?)*
+                            +([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*
+                            +([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*)$')
+                      timeZone:
+                        default: UTC
+                        description: IANA name of the time zone for the schedule, such as Europe/Berlin.
+                        maxLength: 64
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$
+                        type: string
+                    required:
+                    - schedule
+                    type: object
+                type: object
               healing:
                 default:
                   oldDataRetention: 168h
@@ -4548,6 +4623,95 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              defragmentation:
+                description: State of defragmentation. Omitted until one is needed or requested.
+                properties:
+                  acceptedRequest:
+                    description: The last value of the annotation externaletcd.io/defragment that started a run.
+                    maxLength: 512
+                    type: string
+                  fragmentedSince:
+                    description: Time since which a member has had enough unused space for an automatic defragmentation.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  run:
+                    description: The current or most recent defragmentation.
+                    properties:
+                      currentMember:
+                        description: The member that is being defragmented, if any.
+                        properties:
+                          dbSizeBytes:
+                            description: Size of its database file before the defragmentation.
+                            type: integer
+                          name:
+                            description: Name of the member.
+                            maxLength: 512
+                            type: string
+                          processStartedAt:
+                            description: Start time of its etcd container. A restart ends the defragmentation.
+                            format: date-time
+                            maxLength: 64
+                            type: string
+                          startedAt:
+                            description: Time when its defragmentation started.
+                            format: date-time
+                            maxLength: 64
+                            type: string
+                        required:
+                        - name
+                        - startedAt
+                        - dbSizeBytes
+                        type: object
+                      finishedAt:
+                        description: Time when the run ended.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                      message:
+                        description: Details of the phase, including any action to take.
+                        maxLength: 4096
+                        type: string
+                      phase:
+                        description: Running, Completed, Failed or Canceled. Remaining members of a failed or canceled
+                          run are not defragmented.
+                        enum:
+                        - Running
+                        - Completed
+                        - Failed
+                        - Canceled
+                        type: string
+                      remainingMembers:
+                        description: The members that have not finished, including the current one.
+                        items:
+                          maxLength: 512
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      startedAt:
+                        description: Time when the run started.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                      trigger:
+                        description: 'Why the run started: UnusedSpace, NearQuota, NoSpaceAlarm or Request.'
+                        enum:
+                        - UnusedSpace
+                        - NearQuota
+                        - NoSpaceAlarm
+                        - Request
+                        type: string
+                    required:
+                    - phase
+                    - trigger
+                    - startedAt
+                    type: object
+                  waitingFor:
+                    description: Why a defragmentation that is needed or requested has not started.
+                    maxLength: 4096
+                    type: string
+                type: object
               endpoints:
                 description: Client addresses of the cluster.
                 properties:
@@ -4633,7 +4797,7 @@ spec:
                       maxLength: 512
                       type: string
                     reason:
-                      description: Why the member is not healthy, as a CamelCase code.
+                      description: Why the member is not healthy or serves no requests, as a CamelCase code.
                       maxLength: 512
                       type: string
                     role:

@@ -74,6 +74,7 @@ nav:
           - how-to/expand-storage.md
           - how-to/node-maintenance.md
           - how-to/replace-member.md
+          - how-to/defragment.md
           - how-to/free-space.md
           - how-to/pause.md
           - how-to/delete-cluster.md
@@ -146,6 +147,7 @@ nav:
           - decisions/bootstrap.md
           - decisions/membership.md
           - decisions/healing.md
+          - decisions/maintenance.md
           - decisions/rolling-restarts.md
           - decisions/storage.md
           - decisions/certificates.md

@@ -12,6 +12,7 @@ KEYWORDS = {
     "docs": ("docs",),
     "healing": ("healing", "corruption", "partition", "quota"),
     "linearizability": ("linearizability", "storm"),
+    "maintenance": ("defragmentation", "compaction", "quota"),
     "membership": ("membership", "members", "member", "scale", "bootstrap", "create", "adoption"),
     "monitoring": ("monitoring", "metrics", "alerts"),
     "network": ("network",),

@@ -288,6 +288,21 @@ def downgrade(
 
 
 @command
+def defrag(
+    ctx: Context,
+    name: Name,
+    wait: Wait = False,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Defragment the members one at a time, regardless of the maintenance window."""
+    from kubectl_etcd.commands.maintenance import request_defragmentation
+
+    request_defragmentation(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output))
+
+
+@command
 def rotate_ca(
     ctx: Context,
     name: Name,

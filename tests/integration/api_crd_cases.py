@@ -89,6 +89,16 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.options.autoCompaction",
         "retention must be a number of revisions such as 1000 if mode is Revision",
     ),
+    "maintenance window with a time of day": (
+        {"defragmentation": {"window": {"schedule": "02:00"}}},
+        "spec.defragmentation.window.schedule",
+        "must be a cron expression",
+    ),
+    "maintenance window in days": (
+        {"defragmentation": {"window": {"schedule": "@weekly", "duration": "1d"}}},
+        "spec.defragmentation.window.duration",
+        "must be a duration of at least 1m",
+    ),
     "provided CA without secretRef": (
         {"tls": {"client": {"mode": "Provided"}}},
         "spec.tls.client",
@@ -220,6 +230,7 @@ GOOD_FIELDS: dict[str, dict[str, Any]] = {
     "size as an integer": {"storage": {"size": 8589934592}, "options": {"quotaBackendBytes": 4294967296}},
     "CPU as an integer": {"resources": {"requests": {"cpu": 2}, "limits": {"memory": "1.5Gi"}}},
     "long heartbeat and election timeouts": {"options": {"heartbeatInterval": "500ms", "electionTimeout": "2s500ms"}},
+    "maintenance window": {"defragmentation": {"window": {"schedule": "0 2 * * sat"}, "minUnusedSize": "1Gi"}},
     "no compaction": {"options": {"autoCompaction": {"mode": "Disabled"}}},
     "periodic compaction": {"options": {"autoCompaction": {"retention": "1h30m"}}},
     "revision count as an integer": {"options": {"autoCompaction": {"mode": "Revision", "retention": 1000}}},

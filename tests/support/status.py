@@ -1,5 +1,7 @@
 """Builds an EtcdCluster's status, or one part of it, as the controller does."""
 
+from dataclasses import replace
+
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome
@@ -7,12 +9,19 @@ from etcd_operator.controllers.cluster.plan.findings import collect_findings
 from etcd_operator.controllers.cluster.plan.phases import plan
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
+from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.report import build_cluster_status
 
 
 def status_for(state: ClusterState, outcome: Outcome | None = None, turn: Turn | None = None) -> EtcdClusterStatus:
     """Build the status. By default, the outcome is that of the next plan."""
     return build_cluster_status(state, collect_findings(state), outcome or Outcome(plan=plan(state)), turn or Turn())
+
+
+def with_reported_status(observed: Observation) -> Observation:
+    """Store the status that a reconcile of this observation would write."""
+    status = status_for(ClusterState.of(observed))
+    return replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
 
 
 def _condition(type_: str, state: ClusterState, outcome: Outcome | None) -> Condition:

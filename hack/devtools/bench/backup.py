@@ -88,7 +88,7 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
     cluster.apply(_manifest(mib), namespace=NAMESPACE)
     cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
     endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()
-    asyncio.run(_write_objects(list(endpoints.values()), mib))
+    asyncio.run(write_objects(list(endpoints.values()), mib))
     with tempfile.TemporaryDirectory() as folder, _s3(cluster, Path(folder) / "s3") as store:
         snapshot = Path(folder) / "snapshot.db"
         with PutLatencyProbe(endpoints=list(endpoints.values())) as puts:
@@ -135,7 +135,7 @@ def _manifest(mib: int) -> kube.Manifest:
     return manifest
 
 
-async def _write_objects(endpoints: list[Endpoint], mib: int) -> None:
+async def write_objects(endpoints: list[Endpoint], mib: int) -> None:
     """Write `mib` MiB of objects that resemble a kube-apiserver's."""
     numbers = iter(range(mib * MIB // OBJECT_BYTES))
 

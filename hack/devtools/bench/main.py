@@ -19,6 +19,7 @@ from typing import Any
 
 from devtools import environment, kube
 from devtools.bench import backup as bench_backup
+from devtools.bench import defrag as bench_defrag
 from devtools.bench import lifecycle as bench_lifecycle
 from devtools.bench import proxy as bench_proxy
 from devtools.bench import steady_state
@@ -200,6 +201,13 @@ def run_backup(options: argparse.Namespace) -> None:
     print_report(report, options)
 
 
+def run_defrag(options: argparse.Namespace) -> None:
+    """Benchmark the write gap during a defragmentation, with and without the proxies."""
+    with bench_namespace(open_cluster(options)) as cluster:
+        report = asdict(bench_defrag.measure(cluster, mib=options.mib, rounds=options.rounds))
+    print_report(report, options)
+
+
 @contextlib.contextmanager
 def bench_namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
     """Create the benchmark namespace, and delete it on exit."""
@@ -322,6 +330,10 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     backup_parser = commands.add_parser("backup", parents=[common], help="measure backup and restore times")
     backup_parser.add_argument("--mib", type=int, default=1024, help="data size in MiB (default: %(default)s)")
     backup_parser.set_defaults(run=run_backup)
+    defrag_parser = commands.add_parser("defrag", parents=[common], help="measure the write gap of a defragmentation")
+    defrag_parser.add_argument("--mib", type=at_least(1), default=256, help="data size in MiB (default: %(default)s)")
+    defrag_parser.add_argument("--rounds", type=at_least(1), default=3, help="number of rounds (default: %(default)s)")
+    defrag_parser.set_defaults(run=run_defrag)
     lifecycle_parser = commands.add_parser(
         "lifecycle", parents=[common], help="measure the duration and client impact of cluster changes"
     )

@@ -21,6 +21,7 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
+from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import PodTemplate, UserPodTemplate
@@ -32,20 +33,6 @@ from etcd_operator.api.units import Duration, Quantity
 SCHEDULE_LABEL = "externaletcd.io/schedule"
 #: The name is used as a label value and, with a timestamp appended, as the name of EtcdBackups and their Jobs.
 MAX_SCHEDULE_NAME_LENGTH = 42
-
-#: Patterns for one value of each cron field: minute, hour, day of month, month, day of week.
-_CRON_VALUES = (
-    "[0-5]?[0-9]",
-    "([01]?[0-9]|2[0-3])",
-    "(0?[1-9]|[12][0-9]|3[01])",
-    "(0?[1-9]|1[0-2]|[A-Za-z]{3})",
-    "([0-7]|[A-Za-z]{3})",
-)
-_CRON_RANGES = tuple(f"([*]|{value}(-{value})?)(/[0-9]{{1,2}})?" for value in _CRON_VALUES)
-_CRON_FIELDS = " +".join(f"{part}(,{part})*" for part in _CRON_RANGES)
-#: Lets the API server reject malformed cron expressions. The controller reports other errors in the status.
-_CRON_PATTERN = f"^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|{_CRON_FIELDS})$"
-
 
 _ScheduleDuration = Annotated[Duration, min_duration("1m", "90m or 336h")]
 
@@ -78,23 +65,13 @@ class EtcdBackupScheduleSpec(ApiModel):
         immutable("retention would delete the backups of the previous cluster. Create another schedule"),
     ]
     """EtcdCluster to back up, in the same namespace. Immutable."""
-    schedule: Annotated[
-        str,
-        Field(min_length=1, max_length=128),
-        Rule(
-            f"self.matches('{_CRON_PATTERN}')",
-            "must be a cron expression of five fields (minute, hour, day of month, month, day of week), such as"
-            " */30 * * * * for every half hour, or @hourly, @daily, @weekly, @monthly, @yearly",
-        ),
-    ]
+    schedule: CronExpression
     """Cron expression (minute, hour, day of month, month, day of week), or @hourly, @daily, @weekly, @monthly, @yearly.
 
     To spread the load, each schedule starts at its own offset within the minute. If runs were missed while the
     operator was down, one backup is taken to catch up.
     """
-    time_zone: Annotated[str, Field(min_length=1, max_length=64, pattern="^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$")] = (
-        "UTC"
-    )
+    time_zone: TimeZone = "UTC"
     """IANA name of the time zone for the schedule, such as Europe/Berlin."""
     store: Store
     """Storage for the backups."""

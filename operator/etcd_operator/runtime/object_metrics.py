@@ -60,6 +60,11 @@ RENEWAL = Gauge(
     "Unix time when the CA or certificate in the Secret is due for renewal.",
     EXPIRY.labels,
 )
+LAST_DEFRAGMENTATION = Gauge(
+    "last_defragmentation_timestamp_seconds",
+    "Unix time when the most recent defragmentation ended, with its result. Absent while one is running.",
+    (*CLUSTER_LABELS, "result"),
+)
 LAST_BACKUP = Gauge(
     "last_backup_timestamp_seconds", "Unix time of the snapshot in the newest Ready EtcdBackup, scheduled or not."
 )
@@ -83,6 +88,7 @@ GAUGES = (
     TOLERATED_FAILURES,
     EXPIRY,
     RENEWAL,
+    LAST_DEFRAGMENTATION,
     LAST_BACKUP,
     BACKUP_TOO_OLD,
     BINDING_CONDITION,
@@ -155,6 +161,9 @@ def _cluster_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Samp
         yield Sample(VOTERS, labels, int(voters))
     if "toleratedFailures" in status:
         yield Sample(TOLERATED_FAILURES, labels, status["toleratedFailures"])
+    run = status.get("defragmentation", {}).get("run", {})
+    if "finishedAt" in run:
+        yield Sample(LAST_DEFRAGMENTATION, (*labels, run["phase"]), _unix_time(run["finishedAt"]))
     for certificate in status.get("certificates", ()):
         certificate_labels = (*labels, certificate["name"], certificate["type"])
         yield Sample(EXPIRY, certificate_labels, _unix_time(certificate["notAfter"]))

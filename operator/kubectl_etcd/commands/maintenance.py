@@ -1,10 +1,10 @@
-"""`kubectl etcd restart`, `rotate-ca`, `pause` and `resume`."""
+"""`kubectl etcd restart`, `defrag`, `rotate-ca`, `pause` and `resume`."""
 
 from datetime import UTC, datetime
 from functools import partial
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.core.kube.names import FORCE_CA_ROTATION, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
+from etcd_operator.core.kube.names import DEFRAGMENT, FORCE_CA_ROTATION, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -25,6 +25,17 @@ def restart_members(kubectl: Kubectl, name: str, options: ChangeOptions) -> None
 
     result = changes.patch(kubectl, cluster, _new_request(RESTART), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdCluster, result, options, verb="restart requested", check=check)
+
+
+def request_defragmentation(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
+    cluster = changes.get_active_cluster(kubectl, name)
+    if cluster.status.phase is None:
+        raise CommandError(f"The operator has not processed EtcdCluster {name} yet. Wait until it is ready.")
+    if cluster.spec.members == 1:
+        terminal.note("Warning: The cluster has one member, so it is unavailable during a defragmentation.")
+    result = changes.patch(kubectl, cluster, _new_request(DEFRAGMENT), dry_run=options.dry_run)
+    check = progress.defragmentation_progress
+    changes.finish(kubectl, EtcdCluster, result, options, verb="defragmentation requested", check=check)
 
 
 def request_rotation(kubectl: Kubectl, name: str, side: Side, options: ChangeOptions) -> None:

@@ -14,7 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.names import REVISION
+from etcd_operator.core.kube.names import DEFRAGMENT, REVISION
 from etcd_operator.core.kube.views import Pod
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import Side
@@ -78,6 +78,18 @@ def version_progress(version: str, cluster: EtcdCluster) -> Progress:
         if message := _progressing_message(cluster, reason):
             raise OperationError(f"The operator cannot change the version: {message}")
     return until_ready(cluster)
+
+
+def defragmentation_progress(cluster: EtcdCluster) -> Progress:
+    """Follow the newest request. It also covers an earlier one that it has replaced."""
+    request, status = cluster.metadata.annotations.get(DEFRAGMENT), cluster.status.defragmentation
+    if request is None:
+        raise OperationError(f"The annotation {DEFRAGMENT} was removed. Check whether a GitOps tool manages it.")
+    if status is None or status.run is None or status.accepted_request != request:
+        return Progress(status.waiting_for) if status and status.waiting_for else WAITING_FOR_OPERATOR
+    if status.run.phase in ("Failed", "Canceled"):
+        raise OperationError(status.run.message)
+    return Progress(status.run.message, done=status.run.phase == "Completed")
 
 
 def rotation_progress(before: EtcdCluster, side: Side, cluster: EtcdCluster) -> Progress:

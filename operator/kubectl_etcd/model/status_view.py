@@ -1,12 +1,14 @@
 """Lays out the output of `status`."""
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, MemberStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from kubectl_etcd.model.backups import latest_backup, taken_at
@@ -80,9 +82,9 @@ def _steps_view(steps: Sequence[NextStep]) -> Iterator[Text]:
 
 
 def _member_row(overview: Overview, member: MemberStatus) -> tuple[object, ...]:
-    if member.healthy:
+    if member.healthy and not member.reason:
         health = Text("Healthy", "green")
-    elif member.healthy is None:
+    elif member.healthy is not False:
         health = Text(member.reason or "Unknown", "yellow")
     else:
         health = Text(member.reason or "Unhealthy", "red")
@@ -97,6 +99,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
     if status.endpoints and status.endpoints.client:
         yield "Endpoint", "\n".join((status.endpoints.client, *(status.endpoints.external or ())))
     yield "Database", _database(overview)
+    if status.defragmentation and (defragmentation := _defragmentation(status.defragmentation, overview.now)):
+        yield "Defragmentation", defragmentation
     yield "Alarms", _alarms(overview)
     yield "Certificates", _certificates(overview)
     yield "Last backup", _last_backup(overview)
@@ -139,6 +143,20 @@ def _database(overview: Overview) -> Text:
         return Text(f"{largest}, the new quota of {quota} is not applied yet", "yellow")
     ratio = largest.bytes / quota.bytes
     return Text(f"{largest} of {quota} ({ratio:.0%})", "red" if ratio >= _QUOTA_WARNING_RATIO else "")
+
+
+def _defragmentation(status: DefragmentationStatus, now: datetime) -> Text:
+    """Describe the current or last run, and what the next one waits for. The text is empty if there is neither."""
+    lines, run = [], status.run
+    if run and run.finished_at:
+        details = "" if run.phase == "Completed" else f": {run.message}"
+        summary = f"{run.phase.lower()} {relative(run.finished_at, now)}{details}"
+        lines.append(Text(summary, "red" if run.phase == "Failed" else ""))
+    elif run:
+        lines.append(Text(f"running, remaining members: {', '.join(run.remaining_members)}"))
+    if status.waiting_for:
+        lines.append(Text(f"pending: {status.waiting_for}", "yellow"))
+    return Text("\n").join(lines)
 
 
 def _alarms(overview: Overview) -> Text:

@@ -161,6 +161,9 @@ class Etcd:
         self.kill_at_first_write = False
         #: How many more membership requests to reject, as etcd does for 5 s after voters connect.
         self.changes_to_reject = 0
+        #: The members that were defragmented, in order, and those on which that outlasts the request.
+        self.defragmented: list[str] = []
+        self.slow_disks: set[str] = set()
         #: The commit history by cluster ID, and all safety violations.
         self.history: dict[int, History] = {}
         self.problems: list[str] = []

@@ -209,8 +209,15 @@ class ModelClient:
             raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
 
     def _defragment(self, endpoint: Endpoint) -> None:
-        data = self._reach_as_root(endpoint).data
-        data.size = data.applied.in_use
+        """Shrink the file. A slow member hangs until the test thaws it, and the request times out."""
+        process = self._reach_as_root(endpoint)
+        self._etcd.defragmented.append(process.name)
+        if any(other.frozen and other.name in self._etcd.slow_disks for other in self._etcd.processes.values()):
+            self._etcd.problems.append(f"{process.name} was defragmented while another member was")
+        process.data.size = process.data.applied.in_use
+        if process.name in self._etcd.slow_disks:
+            process.frozen = process.passes_liveness = True
+            raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
 
     def _reach(self, endpoint: Endpoint) -> Process:
         """Connect to a voter. Learners serve only Status requests."""

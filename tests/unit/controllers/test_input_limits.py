@@ -18,7 +18,6 @@ from etcd_operator.controllers.binding.state.client_config import parse_json_ann
 from etcd_operator.controllers.binding.state.observation import ControlPlane
 from etcd_operator.controllers.cluster.execute import proxy_drain
 from etcd_operator.controllers.cluster.resources.records import RECORD_BUDGET, decode_record
-from etcd_operator.controllers.schedule.state.timetable import Timetable
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import Endpoint
@@ -26,6 +25,7 @@ from etcd_operator.core.helper.protocol import parse_result
 from etcd_operator.core.kube.annotations import MAX_ANNOTATION_WARNINGS, annotation_warnings
 from etcd_operator.core.kube.views import MAX_STATUS_MESSAGE_CHARS, KubeObject, Pod
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.timetable import Timetable
 from etcd_operator.runtime.logs import MAX_FIELD_CHARS, truncate_fields
 from unit.controllers.binding.test_operator_crashes import NODES, TARGET, CrashingKube, CrashPoint, Scenario
 from unit.controllers.binding.test_rules import binding

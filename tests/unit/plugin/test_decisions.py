@@ -6,6 +6,7 @@ import pytest
 
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.kube.names import DEFRAGMENT
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.backups import default_template, latest_backup
@@ -70,6 +71,21 @@ def test_restart_waits_until_every_pod_is_replaced() -> None:
     assert not progress.restart_progress(cluster(), pods(), cluster(), [*pods("new")[:2], pod("a-2")]).done
     assert not progress.restart_progress(cluster(), pods(), cluster(phase="Updating"), pods("new")).done
     assert progress.restart_progress(cluster(), pods(), cluster(), pods("new")).done
+
+
+def test_defrag_waits_for_its_own_request() -> None:
+    def check(phase: str, accepted: str, **fields: str) -> progress.Progress:
+        run = {"phase": phase, "trigger": "Request", "startedAt": days(0), "message": f"It is {phase}."}
+        current = cluster(defragmentation={"run": run, "acceptedRequest": accepted, **fields})
+        metadata = current.metadata.model_copy(update={"annotations": {DEFRAGMENT: "new"}})
+        return progress.defragmentation_progress(current.model_copy(update={"metadata": metadata}))
+
+    assert not check("Completed", "old").done
+    assert check("Failed", "old", waitingFor="A backup is running.").message == "A backup is running."
+    assert not check("Running", "new").done
+    assert check("Completed", "new").done
+    with pytest.raises(CommandError, match="It is Failed"):
+        check("Failed", "new")
 
 
 def test_restart_fails_only_for_its_own_reverted_rollout() -> None:

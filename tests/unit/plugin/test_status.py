@@ -159,3 +159,15 @@ def test_shard_is_shown_only_if_the_operator_has_shards() -> None:
     assert "SHARD" in terminal.render(list_view([sharded], all_namespaces=False))
     assert "Shard" not in show()
     assert "SHARD" not in terminal.render(list_view([HEALTHY], all_namespaces=False))
+
+
+def test_defragmentation_is_shown() -> None:
+    members = [{"name": "a-0", "healthy": True, "reason": "Defragmenting"}]
+    run = {"phase": "Running", "trigger": "Request", "startedAt": NOW, "remainingMembers": ["a-0", "a-1"]}
+    output = show(cluster=cluster(members=members, defragmentation={"run": run}))
+    assert "Defragmenting" in output
+    assert "running, remaining members: a-0, a-1" in output
+    failed = {**run, "phase": "Failed", "finishedAt": NOW, "message": "The disk is full."}
+    output = show(cluster=cluster(defragmentation={"run": failed, "waitingFor": "A backup is running."}))
+    assert "The disk is full." in output
+    assert "pending: A backup is running." in output

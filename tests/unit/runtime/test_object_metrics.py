@@ -87,3 +87,10 @@ def test_binding_that_is_not_allowed_adds_no_series_to_cluster() -> None:
 def test_labels_do_not_collide_with_target_labels() -> None:
     target_labels = {"namespace", "cluster", "job", "instance", "pod", "container", "endpoint", "service"}
     assert not {label for gauge in GAUGES for label in gauge.labels} & target_labels
+
+
+def test_last_defragmentation_has_its_result() -> None:
+    metrics = Metrics()
+    run = {"phase": "Failed", "finishedAt": "1970-01-01T00:00:20Z"}
+    record(metrics, "EtcdCluster", "a", "Ready=True", defragmentation={"run": run})
+    assert series(metrics, "last_defragmentation_timestamp_seconds") == {("ns", "a", "Failed"): 20}

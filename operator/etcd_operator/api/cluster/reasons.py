@@ -23,6 +23,7 @@ class Reason(StrEnum):
     PREPARING_DOWNGRADE = "PreparingDowngrade"
     EXPANDING_VOLUMES = "ExpandingVolumes"
     ROTATING_CA = "RotatingCA"
+    DEFRAGMENTING = "Defragmenting"
     RESTORING = "Restoring"
     RECOVERING_QUORUM = "RecoveringQuorum"
 

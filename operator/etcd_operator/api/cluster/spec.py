@@ -20,6 +20,7 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import at_least, immutable, when_quantities
 from etcd_operator.api.cluster.access import AccessSpec, ClientAccess
+from etcd_operator.api.cluster.defragmentation import DefragmentationSpec
 from etcd_operator.api.cluster.metadata import ObjectMetadata
 from etcd_operator.api.cluster.options import EtcdOptions
 from etcd_operator.api.cluster.proxy import ProxySpec
@@ -221,6 +222,8 @@ class EtcdClusterSpec(ApiModel):
     """Labels and annotations for generated objects, such as PersistentVolumeClaims, Services and Secrets."""
     healing: HealingSpec = Field(default_factory=HealingSpec)
     """Automatic replacement of failed members."""
+    defragmentation: DefragmentationSpec = Field(default_factory=DefragmentationSpec)
+    """Automatic defragmentation of the database files. A change restarts no member."""
     recovery: RecoverySpec = Field(default_factory=RecoverySpec)
     """Recovery from a permanent loss of quorum, and revision settings for restores."""
     bootstrap: BootstrapSpec = Field(default_factory=BootstrapSpec)
@@ -230,6 +233,12 @@ class EtcdClusterSpec(ApiModel):
 
     A paused cluster is not Ready, even if it is healthy. The Available condition reports whether clients can write.
     """
+
+    @property
+    def defragments_automatically(self) -> bool:
+        """The value of `defragmentation.automatic`, or its default. A single member would be unavailable."""
+        automatic = self.defragmentation.automatic
+        return self.members > 1 if automatic is None else automatic
 
 
 class EtcdCluster(ApiModel):

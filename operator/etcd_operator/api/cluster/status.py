@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
+from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.limits import LongText, ShortText, Truncated
@@ -56,7 +57,7 @@ class MemberStatus(ApiModel):
     node: ShortText | None = None
     """The node that the member runs on."""
     reason: ShortText | None = None
-    """Why the member is not healthy, as a CamelCase code."""
+    """Why the member is not healthy or serves no requests, as a CamelCase code."""
     message: LongText | None = None
     """Explanation of the reason."""
     external: ShortText | None = None
@@ -188,6 +189,8 @@ class EtcdClusterStatus(ApiModel):
     """The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports its state."""
     bootstrap: Bootstrap | None = None
     """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""
+    defragmentation: DefragmentationStatus | None = None
+    """State of defragmentation. Omitted until one is needed or requested."""
     quorum_lost: QuorumLost | None = None
     """Details of the ongoing loss of quorum. Omitted while the cluster has a quorum."""
     recovery: RecoveryStatus | None = None

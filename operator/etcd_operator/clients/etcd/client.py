@@ -193,14 +193,11 @@ class EtcdClient:
     async def defragment(self, endpoint: Endpoint, *, timeout: float = 10.0) -> None:
         """Rewrite the member's database file to release unused space. The member serves no requests meanwhile.
 
-        A timeout is not an error, because etcd continues until it finishes (Defrag in server/storage/backend).
+        etcd continues after a timeout (Defrag in server/storage/backend). The member responds when it has finished.
         """
-        try:
-            request = rpc.DefragmentRequest()
-            await self._call(endpoint, "Maintenance", "Defragment", request, rpc.DefragmentResponse, timeout)
-        except EtcdError as error:
-            if error.kind != ErrorKind.TIMEOUT:
-                raise
+        await self._call(
+            endpoint, "Maintenance", "Defragment", rpc.DefragmentRequest(), rpc.DefragmentResponse, timeout
+        )
 
     async def enable_downgrade(self, endpoint: Endpoint, version: str, *, timeout: float = 5.0) -> None:
         """Validate and enable a downgrade to the previous minor `version`, such as `3.6`.

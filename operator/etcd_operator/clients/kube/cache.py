@@ -29,10 +29,12 @@ from etcd_operator.core.budget import count_values
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
+    CLIENT_OF,
     CLIENT_UID,
     CLUSTER_LABEL,
     MANAGED_BY_LABEL,
     MANAGER,
+    PURPOSE_LABEL,
     Manifest,
     cluster_of_binding,
 )
@@ -44,7 +46,7 @@ MAX_NAMESPACE_BYTES, MAX_TOTAL_BYTES = 48 * 1024**2, 128 * 1024**2
 #: How long a deletion is remembered. It must outlast any request, whose response could bring the object back.
 TOMBSTONE_SECONDS = 120.0
 #: The label combinations that `WatchCache.list` can select by.
-INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,))
+INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,), (CLIENT_OF, PURPOSE_LABEL))
 #: Bindings in more namespaces than this are read with one list of all namespaces.
 MAX_NAMESPACE_LISTS = 4
 #: A scan reads up to this many objects that are not stored by name. With more, it reads all objects again.

@@ -23,12 +23,12 @@ from etcd_operator.controllers.schedule.plan.backups import (
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, requeue_delay, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.timetable import InvalidScheduleError, Timetable
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.timetable import InvalidScheduleError, Timetable
 from etcd_operator.runtime.controller import BaseController, Key, Memory, Result
 
 log = structlog.get_logger(__name__)

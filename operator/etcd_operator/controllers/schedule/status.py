@@ -10,10 +10,10 @@ from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.timetable import Timetable
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.timetable import Timetable
 
 #: How far back the sizes of snapshots are compared.
 TREND_WINDOW = timedelta(days=7)

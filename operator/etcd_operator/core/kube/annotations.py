@@ -14,6 +14,7 @@ MAX_ANNOTATION_WARNINGS = 10
 #: The annotations that users set, and the kind on which each has an effect.
 USER_ANNOTATIONS = {
     n.RESTART: "EtcdCluster",
+    n.DEFRAGMENT: "EtcdCluster",
     n.ROTATE_CLIENT: "EtcdCluster",
     n.ROTATE_PEER: "EtcdCluster",
     n.FORCE_CA_ROTATION: "EtcdCluster",

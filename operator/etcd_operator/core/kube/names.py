@@ -31,6 +31,8 @@ SKIP_ADMISSION_CHECK = f"{GROUP}/skip-admission-check"
 REVISION = f"{GROUP}/revision"
 #: On an EtcdCluster: a new value requests a rolling restart.
 RESTART = f"{GROUP}/restart"
+#: On an EtcdCluster: a new value requests a defragmentation.
+DEFRAGMENT = f"{GROUP}/defragment"
 #: On an EtcdCluster: the value of `status.operatorRollout.revision` starts or skips that rollout.
 APPROVE_ROLLOUT = f"{GROUP}/approve-rollout"
 SKIP_ROLLOUT = f"{GROUP}/skip-rollout"

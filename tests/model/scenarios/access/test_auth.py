@@ -168,7 +168,7 @@ def test_restore_that_enables_auth_without_client_tls_is_reported_and_can_be_rol
         ("member_add", scale_up, "AddingMember"),
         ("member_promote", lose_volume, "PromotingMember"),
         ("move_leader", exceed_quota, "MovingLeader"),
-        ("defragment", exceed_quota, "Defragmenting"),
+        ("defragment", exceed_quota, "DefragmentationCompleted"),
         ("disarm", exceed_quota, "DisarmingAlarm"),
         ("hash_kv", corrupt_member, "RemovingMember"),
     ],
@@ -249,4 +249,4 @@ def test_failed_defragmentation_is_reported_with_its_cause(world: World, monkeyp
     message = condition(world, "Degraded")["message"]
     assert "input/output error" in message
     assert "spec.storage.size" not in message
-    assert count_events(world, "Defragmenting") == 0
+    assert count_events(world, "DefragmentationFailed") == 1

@@ -286,5 +286,7 @@ def test_failed_defragmentation_is_retried_after_a_delay(world: World, monkeypat
     assert len(tries) == 1
     assert "raise spec.storage.size" in condition(world, "Available")["message"]
     world.tick(600)
-    world.reconcile()
+    for _ in range(5):
+        world.reconcile()
+        world.tick()
     assert len(tries) == 2

@@ -44,6 +44,12 @@ def exceed_quota_and_compact(world: World) -> None:
     world.etcd.append(next(iter(world.etcd.leaders.values())), "compact")
 
 
+def fragment_near_quota(world: World) -> None:
+    leader = next(iter(world.etcd.leaders.values()))
+    for entry in (f"fill {leader.quota * 85 // 100}", "compact", "nothing"):
+        world.etcd.append(leader, entry)
+
+
 def diverge_follower(world: World) -> None:
     """Make a follower's keys diverge, and raise the CORRUPT alarm."""
     (leader,) = world.etcd.leaders.values()
@@ -101,6 +107,7 @@ SCENARIOS = {
     "differs": Scenario(diverge_follower),
     "full, and given more room": Scenario(exceed_and_raise_quota),
     "full, and emptied": Scenario(exceed_quota_and_compact),
+    "fragmented": Scenario(fragment_near_quota, min_writes=8),
     "restart": Scenario(lambda world: world.apply(spec(3, options={"snapshotCount": 5}))),
     "scale and restart": Scenario(lambda world: world.apply(spec(1, options={"snapshotCount": 5}))),
     "larger": Scenario(lambda world: request_larger_volumes(world, expandable=True)),

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record
-from etcd_operator.controllers.schedule.state.timetable import Timetable
 from etcd_operator.controllers.schedule.status import build_status
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.timetable import Timetable
 from support.backups import SAVE_RESULT
 from support.helpers import agent_error, agent_result, status_with_sidecar
 from support.merge_patch import merged

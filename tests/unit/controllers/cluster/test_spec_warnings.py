@@ -46,6 +46,8 @@ def etcd_container(**fields: Any) -> dict[str, Any]:
         ({"tls": {"client": {"mode": "Disabled", "extraSANs": ["x"]}}}, "SettingIgnored", "extraSANs"),
         ({"tls": {**TLS_OFF, "caDuration": "90000h"}}, "SettingIgnored", "spec.tls.caDuration"),
         ({"tls": TLS_OFF, "options": {"extra": {"tls-min-version": "TLS1.3"}}}, "SettingIgnored", "tls-min-version"),
+        ({"options": {"autoCompaction": {"mode": "Disabled", "retention": "1h"}}}, "SettingIgnored", "retention"),
+        ({"members": 1, "defragmentation": {"window": {"schedule": "@daily"}}}, "SettingIgnored", "window"),
         ({"recovery": {"acceptDataLoss": True}}, "SettingIgnored", "spec.recovery.acceptDataLoss"),
     ],
 )

@@ -10,7 +10,7 @@ from etcd_operator.api.schedule import Retention
 from etcd_operator.controllers.schedule.plan.backups import sort_backups
 from etcd_operator.controllers.schedule.plan.retention import expired_backups as expired_by
 from etcd_operator.controllers.schedule.state.observation import BackupRecord
-from etcd_operator.controllers.schedule.state.timetable import Timetable
+from etcd_operator.core.timetable import Timetable
 from support.schedules import NOW, backup_series, make_backup
 
 LAST_3 = Retention(keep_last=3)

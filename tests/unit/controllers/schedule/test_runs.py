@@ -18,8 +18,8 @@ from etcd_operator.controllers.schedule.plan.runs import (
     too_old_at,
 )
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.timetable import Timetable
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.timetable import Timetable
 from support.schedules import NOW, SCHEDULE_CREATED_AT, make_backup, schedule_observation
 
 HALF_HOURS = Timetable("*/30 * * * *", "UTC")

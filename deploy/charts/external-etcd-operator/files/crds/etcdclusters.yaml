@@ -2151,6 +2151,76 @@ spec:
                   default:
                     replaceAfter: 5m
                     oldDataRetention: 168h
+                defragmentation:
+                  description: Automatic defragmentation of the database files. A change restarts no member.
+                  type: object
+                  properties:
+                    automatic:
+                      description: Whether the operator defragments by itself. If omitted, it does so unless the
+                        cluster has only one member.
+                      type: boolean
+                    minUnusedPercent:
+                      description: |-
+                        Percentage of a database file that must be unused. Both minimums must hold for ten minutes.
+
+                        Neither applies to a file above 80% of the quota. It is defragmented as soon as that frees 10% of the quota.
+                      type: integer
+                      minimum: 10
+                      maximum: 99
+                      default: 45
+                    minUnusedSize:
+                      description: Amount of space in a database file that must be unused.
+                      maxLength: 32
+                      x-kubernetes-int-or-string: true
+                      x-kubernetes-validations:
+                        - message: must be a quantity of at least 1Mi, such as 100Mi
+                          rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''1Mi''))
+                            >= 0'
+                      default: 100Mi
+                      anyOf:
+                        - type: integer
+                        - type: string
+                    window:
+                      description: When automatic defragmentation may run. If omitted, at any time. A file above
+                        90% of the quota does not wait.
+                      type: object
+                      required:
+                        - schedule
+                      properties:
+                        schedule:
+                          description: When the window opens, as a cron expression such as "0 2 * * 6" for Saturdays
+                            at 02:00.
+                          type: string
+                          minLength: 1
+                          maxLength: 128
+                          x-kubernetes-validations:
+                            - message: must be a cron expression of five fields (minute, hour, day of month, month,
+                                day of week), such as */30 * * * * for every half hour, or @hourly, @daily, @weekly,
+                                @monthly, @yearly
+                              rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|([*]|[0-5]?[0-9](-[0-5]?[0-9])?)(/[0-9]{1,2})?(,([*]|[0-5]?[0-9](-[0-5]?[0-9])?)(/[0-9]{1,2})?)*
+                                +([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[0-9]{1,2})?(,([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[0-9]{1,2})?)*
+                                +([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[0-9]{1,2})?)*
+                                +([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*
+                                +([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*)$')
+                        duration:
+                          description: How long the window stays open. A member that has started finishes after
+                            the window closes.
+                          type: string
+                          maxLength: 32
+                          x-kubernetes-validations:
+                            - message: must be a duration of at least 1m, such as 2h
+                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
+                          default: 1h
+                        timeZone:
+                          description: IANA name of the time zone for the schedule, such as Europe/Berlin.
+                          type: string
+                          minLength: 1
+                          maxLength: 64
+                          pattern: ^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$
+                          default: UTC
+                  default:
+                    minUnusedPercent: 45
+                    minUnusedSize: 100Mi
                 recovery:
                   description: Recovery from a permanent loss of quorum, and revision settings for restores.
                   type: object
@@ -2517,6 +2587,9 @@ spec:
                 healing:
                   replaceAfter: 5m
                   oldDataRetention: 168h
+                defragmentation:
+                  minUnusedPercent: 45
+                  minUnusedSize: 100Mi
                 recovery:
                   acceptDataLoss: false
                   skipRevisionBump: false
@@ -2682,7 +2755,7 @@ spec:
                         type: string
                         maxLength: 512
                       reason:
-                        description: Why the member is not healthy, as a CamelCase code.
+                        description: Why the member is not healthy or serves no requests, as a CamelCase code.
                         type: string
                         maxLength: 512
                       message:
@@ -2835,6 +2908,95 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
+                defragmentation:
+                  description: State of defragmentation. Omitted until one is needed or requested.
+                  type: object
+                  properties:
+                    run:
+                      description: The current or most recent defragmentation.
+                      type: object
+                      required:
+                        - phase
+                        - trigger
+                        - startedAt
+                      properties:
+                        phase:
+                          description: Running, Completed, Failed or Canceled. Remaining members of a failed or
+                            canceled run are not defragmented.
+                          type: string
+                          enum:
+                            - Running
+                            - Completed
+                            - Failed
+                            - Canceled
+                        trigger:
+                          description: 'Why the run started: UnusedSpace, NearQuota, NoSpaceAlarm or Request.'
+                          type: string
+                          enum:
+                            - UnusedSpace
+                            - NearQuota
+                            - NoSpaceAlarm
+                            - Request
+                        message:
+                          description: Details of the phase, including any action to take.
+                          type: string
+                          maxLength: 4096
+                        startedAt:
+                          description: Time when the run started.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                        finishedAt:
+                          description: Time when the run ended.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                        remainingMembers:
+                          description: The members that have not finished, including the current one.
+                          type: array
+                          maxItems: 64
+                          x-kubernetes-list-type: atomic
+                          items:
+                            type: string
+                            maxLength: 512
+                        currentMember:
+                          description: The member that is being defragmented, if any.
+                          type: object
+                          required:
+                            - name
+                            - startedAt
+                            - dbSizeBytes
+                          properties:
+                            name:
+                              description: Name of the member.
+                              type: string
+                              maxLength: 512
+                            startedAt:
+                              description: Time when its defragmentation started.
+                              type: string
+                              format: date-time
+                              maxLength: 64
+                            processStartedAt:
+                              description: Start time of its etcd container. A restart ends the defragmentation.
+                              type: string
+                              format: date-time
+                              maxLength: 64
+                            dbSizeBytes:
+                              description: Size of its database file before the defragmentation.
+                              type: integer
+                    waitingFor:
+                      description: Why a defragmentation that is needed or requested has not started.
+                      type: string
+                      maxLength: 4096
+                    fragmentedSince:
+                      description: Time since which a member has had enough unused space for an automatic defragmentation.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    acceptedRequest:
+                      description: The last value of the annotation externaletcd.io/defragment that started a run.
+                      type: string
+                      maxLength: 512
                 quorumLost:
                   description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                   type: object

@@ -9,13 +9,11 @@ from typing import assert_never
 
 from etcd_operator.controllers.cluster.plan.common import steps
 from etcd_operator.controllers.cluster.state.members import Membership
-from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.observation import DefragmentResult, Observation
 from etcd_operator.core.etcd.errors import EtcdError
 
 #: Pause in all requests after a failure that may be transient. Rules that do not need etcd run in the meantime.
 PAUSE_SECONDS = 0.5
-#: Delay before a member is defragmented again. Each attempt blocks the member and can fill its volume.
-DEFRAGMENT_RETRY_SECONDS = 600.0
 
 
 class RecentRequests:
@@ -25,39 +23,31 @@ class RecentRequests:
         self._paused_until = 0.0
         self._pause_reason = ""
         self._unconfirmed: list[steps.EtcdStep] = []
-        #: By member, the time of the last defragmentation and its error.
-        self._defragmentations: dict[str, tuple[float, EtcdError | None]] = {}
+        self._defragment_result: DefragmentResult | None = None
 
     def add_to(self, observed: Observation, now: float) -> Observation:
         """Return the observation with the results of recent requests."""
-        defragmented = {
-            member: error
-            for member, (attempted_at, error) in self._defragmentations.items()
-            if now - attempted_at < DEFRAGMENT_RETRY_SECONDS
-        }
         refusal = self._pause_reason if now < self._paused_until else ""
-        return replace(observed, membership_refusal=refusal, defragmented=defragmented)
+        return replace(observed, membership_refusal=refusal, defragment_result=self._defragment_result)
 
     def pause(self, error: EtcdError, now: float) -> None:
         """Hold back all requests for PAUSE_SECONDS."""
         self._paused_until = now + PAUSE_SECONDS
         self._pause_reason = error.message
 
-    def record_failures(self, failures: Sequence[tuple[steps.Step, BaseException]], now: float) -> None:
+    def record_failures(self, failures: Sequence[tuple[steps.Step, BaseException]]) -> None:
         """Remember the failed requests that etcd may have executed anyway."""
         for step, error in failures:
             if isinstance(step, steps.EtcdStep) and isinstance(error, EtcdError) and error.uncertain:
                 self._unconfirmed.append(step)
                 if isinstance(step, steps.Defragment):
-                    self._defragmentations[step.member] = (now, error)
+                    self._defragment_result = DefragmentResult(attempt=step.attempt, error=error)
 
-    def record_success(self, planned: Sequence[steps.Step], now: float) -> None:
+    def record_success(self, planned: Sequence[steps.Step]) -> None:
         """Record steps that were executed."""
         for step in planned:
             if isinstance(step, steps.Defragment):
-                self._defragmentations[step.member] = (now, None)
-            elif isinstance(step, steps.DisarmAlarm):
-                self._defragmentations.clear()
+                self._defragment_result = DefragmentResult(attempt=step.attempt, error=None)
 
     def pop_confirmed(self, membership: Membership) -> tuple[steps.EtcdStep, ...]:
         """Return, once, the requests with an unknown outcome whose effect a quorum now confirms."""

@@ -8,6 +8,7 @@ also fails its readiness probe, and the watch of its pod reports that without a 
 from collections.abc import Mapping
 from dataclasses import replace
 
+from etcd_operator.controllers.cluster.plan.maintenance.triggers import Thresholds
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 
 #: The database size counts as changed when it crosses a multiple of this fraction of the quota.
@@ -17,13 +18,14 @@ SIZE_STEP_FRACTION = 0.01
 class HealthCheck:
     """The endpoints of a cluster's running members, and a digest of their responses in the last evaluation."""
 
-    __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_turn")
+    __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_thresholds", "_turn")
 
     def __init__(
-        self, endpoints: Mapping[str, Endpoint], answers: Mapping[str, MemberProbe], *, quota_bytes: int
+        self, endpoints: Mapping[str, Endpoint], answers: Mapping[str, MemberProbe], thresholds: Thresholds
     ) -> None:
         self._endpoints = endpoints
-        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * quota_bytes)
+        self._thresholds = thresholds
+        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * thresholds.quota_bytes)
         self._digests = {name: self._digest(answer) for name, answer in answers.items()}
         self._turn = 0
 
@@ -45,6 +47,7 @@ class HealthCheck:
 
     def _digest(self, answer: MemberProbe) -> int:
         report = answer.status
+        urgency = self._thresholds.urgency(report) if report else None
         if report is not None:
             # Remove what every write changes. Rules read these fields only while the cluster is not in steady state.
             report = replace(
@@ -56,4 +59,4 @@ class HealthCheck:
                 db_size_in_use=0,
                 errors=tuple(sorted(report.errors)),
             )
-        return hash((report, answer.members, answer.linearizable, answer.error.kind if answer.error else None))
+        return hash((report, urgency, answer.members, answer.linearizable, answer.error.kind if answer.error else None))

@@ -15,6 +15,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
 from etcd_operator.controllers.cluster.plan.healing.grace_period import timer_deadlines
+from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import defragmentation_deadlines
 from etcd_operator.controllers.cluster.plan.tls.reload import time_until_second_refresh
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
@@ -164,7 +165,8 @@ def _min_delay(state: ClusterState, plan: Plan) -> float:
 def _seconds_until_deadlines(state: ClusterState, status: EtcdClusterStatus) -> list[float]:
     """Return the seconds until each future deadline. Certificate rules also use the API server's clock."""
     observed = state.observed
-    remaining = [time_until_second_refresh(state), *(deadline - observed.at for deadline in timer_deadlines(state))]
+    deadlines = [*timer_deadlines(state), *defragmentation_deadlines(state, status.defragmentation)]
+    remaining = [time_until_second_refresh(state), *(deadline - observed.at for deadline in deadlines)]
     for now in {observed.at, observed.server_time or observed.at}:
         for certificate in status.certificates or ():
             remaining += [certificate.renewal_time - now, certificate.not_after - now]

@@ -55,6 +55,7 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Operation, Outcome, Plan
 from etcd_operator.controllers.cluster.plan.findings import collect_findings
+from etcd_operator.controllers.cluster.plan.maintenance.triggers import Thresholds
 from etcd_operator.controllers.cluster.plan.phases import decide
 from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -310,7 +311,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             raise
         except EtcdError as error:
             log.info("cluster.etcd_request_failed", code=error.kind.value, error=error.message, detail=error.detail)
-            memory.etcd_requests.record_failures(executor.failures, self._clock.monotonic())
+            memory.etcd_requests.record_failures(executor.failures)
             rejected = self._record_attempt(current, executor, started_at)
             self._record_completed(current, _completed_part(plan, executor))
             if rejected:
@@ -342,7 +343,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return _continue_now(current)
 
     def _record_completed(self, current: Evaluation, completed: Plan) -> None:
-        current.memory.etcd_requests.record_success(completed.steps, self._clock.monotonic())
+        current.memory.etcd_requests.record_success(completed.steps)
         # Cached plans are the routine steps of a new cluster, some of which follow its publication.
         published = current.state.published and not current.is_cached
         self._emit_events(current.live.raw, events_for_steps(completed, published=published))
@@ -451,7 +452,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         health_check = HealthCheck(
             self._observer.endpoints(current.live),
             current.state.observed.answers,
-            quota_bytes=current.state.desired.spec.options.quota_backend_bytes.bytes,
+            Thresholds.of(current.state),
         )
         memory.pending = PendingEvaluation(
             due_at=now + schedule.evaluation_delay, schedule=schedule, health_check=health_check

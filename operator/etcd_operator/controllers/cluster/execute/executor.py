@@ -139,10 +139,13 @@ async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> 
             await _execute_client_step(executor, raw, step)
         case steps.AddMember() | steps.RemoveMember() | steps.PromoteMember() | steps.MoveLeader():
             await _send_etcd_request(executor, step)
-        case steps.DisarmAlarm() | steps.Defragment() | steps.CommitDatabase() | steps.FillLog():
+        case steps.DisarmAlarm() | steps.CommitDatabase() | steps.FillLog():
             await _send_etcd_request(executor, step)
         case steps.EnableDowngrade() | steps.CancelDowngrade():
             await _send_etcd_request(executor, step)
+        case steps.Defragment():
+            async with executor.proxies.disconnected(executor.endpoints.get(step.member)):
+                await _send_etcd_request(executor, step)
         case _:
             assert_never(step)
 

@@ -1,4 +1,4 @@
-"""Drains a member at the proxies, from just before it stops until it is gone.
+"""Drains a member at the proxies, from just before it stops until it is gone, and during its defragmentation.
 
 Draining is best effort. Without it, a new connection can reach a stopping member or an unused address, and then fails
 or is delayed by a second (observed in experiments). The operator sets the member's health in HAProxy to NOLB (no new
@@ -10,9 +10,10 @@ import asyncio
 import csv
 import io
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from itertools import compress
+from itertools import compress, product
 from typing import Self
 
 import aiohttp
@@ -47,6 +48,8 @@ class Proxies:
 
     stats_urls: tuple[str, ...] = ()
     authorization: str = ""
+    #: The HAProxy admin actions that drain a member, in order.
+    actions: tuple[str, ...] = ("hnolb",)
 
     @classmethod
     def of(cls, state: ClusterState) -> Self:
@@ -69,6 +72,20 @@ class Proxies:
         if remaining.stats_urls:
             _drain_tasks[address] = asyncio.create_task(remaining._keep_drained(address), name=f"drain {address}")
 
+    @asynccontextmanager
+    async def disconnected(self, member: Endpoint | None) -> AsyncIterator[None]:
+        """Drain the member for the duration of the block, and close its open connections.
+
+        A member that stops closes them itself. On one that blocks, they would stall until two health checks have
+        timed out. Requests in flight fail, and their clients reconnect to other members.
+        """
+        await replace(self, actions=("hnolb", "shutdown")).drain(member)
+        try:
+            yield
+        finally:
+            if member is not None and (task := _drain_tasks.pop(_host(member.address), None)):
+                task.cancel()
+
     async def _keep_drained(self, address: str) -> None:
         remaining, deadline = self, asyncio.get_running_loop().time() + MAX_DRAIN_SECONDS
         while remaining.stats_urls and asyncio.get_running_loop().time() < deadline:
@@ -84,18 +101,20 @@ class Proxies:
         async with aiohttp.ClientSession(
             headers=headers, auto_decompress=False, cookie_jar=aiohttp.DummyCookieJar()
         ) as session:
-            still_active = await asyncio.gather(*(_drain(session, page, address) for page in self.stats_urls))
+            still_active = await asyncio.gather(
+                *(_drain(session, page, address, self.actions) for page in self.stats_urls)
+            )
         return replace(self, stats_urls=tuple(compress(self.stats_urls, still_active)))
 
 
-async def _drain(session: aiohttp.ClientSession, page: str, address: str) -> bool:
+async def _drain(session: aiohttp.ClientSession, page: str, address: str, actions: Sequence[str]) -> bool:
     """Drain the member at one proxy. Return False on an error, or if the member is already down or absent."""
     try:
         async with asyncio.timeout(PROXY_TIMEOUT_SECONDS):
             async with session.get(f"{page};csv", allow_redirects=False, raise_for_status=True) as response:
                 members = parse_backend_servers((await read_body(response, MAX_STATISTICS_BYTES)).decode())
-            for backend, server_name in servers_to_drain(address, members):
-                command = {"s": server_name, "action": "hnolb", "b": backend}
+            for (backend, server_name), action in product(servers_to_drain(address, members), actions):
+                command = {"s": server_name, "action": action, "b": backend}
                 async with session.post(page, data=command, allow_redirects=False, raise_for_status=True) as response:
                     result = response.headers.get("Location", "").rpartition("=")[2]
                 if result != "DONE":

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.controllers.cluster.observe import bindings
+from etcd_operator.controllers.cluster.observe.backups import is_backup_running
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects, PreviousRead
@@ -128,6 +129,7 @@ class Observer:
             operator_namespace=self._namespace,
             metrics_namespaces=self._metrics_namespaces,
             agent_image=await self._images.name() if _needs_agent(live) else "",
+            is_backup_running=await is_backup_running(self._cache, live.names),
             backup=backup,
             backup_problem=backup_problem,
             fresh_directory_id=self._new_id(),

@@ -10,6 +10,7 @@ from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers
 from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.plan.healing import quota, replacement
+from etcd_operator.controllers.cluster.plan.maintenance import defragmentation
 from etcd_operator.controllers.cluster.plan.membership import changes
 from etcd_operator.controllers.cluster.plan.recovery import force_new_cluster
 from etcd_operator.controllers.cluster.plan.restore import cutover, staging
@@ -29,6 +30,7 @@ _PROGRESS: Set[Rule] = {
     rollout.wait_for_restart,
     downgrade.wait_for_downgrade,
     ca_rotation.wait_for_rotation,
+    defragmentation.wait_for_defragmentation,
     workload.wait_for_members,
 }
 _RESTORE: Set[Rule] = {staging.stage_restore, staging.wait_for_restore, *_PROGRESS}
@@ -57,6 +59,7 @@ _INDEPENDENT_OF_PODS: Set[Rule] = {
     client_secrets.add_copies_finalizer,
     client_secrets.sync_secret_copies,
     client_secrets.remove_copies_finalizer,
+    defragmentation.defragment_next_member,
     quota.resolve_nospace_alarm,
 }
 #: These rules act on the restore, recovery and volume records.
@@ -120,6 +123,7 @@ _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     downgrade.enable_downgrade: _PROGRESS,
     downgrade.cancel_downgrade: _PROGRESS,
     ca_rotation.rotate_cas: _PROGRESS,
+    defragmentation.defragment_next_member: _PROGRESS,
     expansion.expand_volumes: {expansion.recreate_stateful_set, *_PROGRESS},
     expansion.recreate_stateful_set: _PROGRESS,
     expansion.replace_member_on_small_volume: _PROGRESS,
@@ -139,7 +143,7 @@ def blocked_by_rule(state: ClusterState, rule: Rule, later: Set[Rule]) -> Set[Ru
         blocked = later
     else:
         blocked = set()
-    return _with_defragmentation(state, blocked)
+    return blocked
 
 
 def blocked_by_issuer(state: ClusterState, later: Set[Rule]) -> Set[Rule]:
@@ -149,12 +153,12 @@ def blocked_by_issuer(state: ClusterState, later: Set[Rule]) -> Set[Rule]:
     return blocked_by_rule(state, reload.issue_certificates, later) - {requests.wait_for_certificates}
 
 
-def blocked_by_status(state: ClusterState) -> Set[Rule]:
+def blocked_by_status() -> Set[Rule]:
     """Return the rules that must wait while status updates are rejected.
 
     A restore stops all members, and starts them only after the status records the new cluster ID.
     """
-    return _with_defragmentation(state, _RESTORE - _PROGRESS)
+    return _RESTORE - _PROGRESS
 
 
 def blocked_by_preflight(state: ClusterState) -> Set[Rule]:
@@ -168,10 +172,3 @@ def _leaves_pods_unable_to_start(state: ClusterState, rule: Rule) -> bool:
     if rule is workload.sync_workload:
         return not workload.is_pod_configuration_current(state)
     return False
-
-
-def _with_defragmentation(state: ClusterState, blocked: Set[Rule]) -> Set[Rule]:
-    """Prevent defragmentation during a restore, as `wait_for_restore` does when it is not blocked."""
-    if staging.wait_for_restore in blocked and state.desired.restore is not None:
-        return {*blocked, quota.resolve_nospace_alarm}
-    return blocked

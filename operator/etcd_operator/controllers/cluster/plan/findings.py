@@ -3,6 +3,7 @@
 from etcd_operator.controllers.cluster.plan import downgrade, revert, rollout
 from etcd_operator.controllers.cluster.plan.common.findings import Findings, MemberFindings
 from etcd_operator.controllers.cluster.plan.healing import corruption, grace_period, quota
+from etcd_operator.controllers.cluster.plan.maintenance import defragmentation
 from etcd_operator.controllers.cluster.plan.membership import changes, data_loss
 from etcd_operator.controllers.cluster.plan.recovery import force_new_cluster, preconditions
 from etcd_operator.controllers.cluster.plan.restore import progress
@@ -27,6 +28,7 @@ def collect_findings(state: ClusterState) -> Findings:
         ca_rotation=ca_rotation.describe_ca_rotation(state),
         client_ca_rotation=ca_rotation.client_rotation_status(state),
         expansion=expansion.describe_expansion(state),
+        defragmentation=defragmentation.defragmentation_status(state),
         expansion_problem=expansion.describe_expansion_problem(state),
         cleanup_problem=retention.describe_cleanup_problem(state),
         reverted_rollout=revert.reverted_rollout(state),
@@ -61,6 +63,7 @@ def _member_findings(state: ClusterState, member: MemberState) -> MemberFindings
     period = grace_period.unhealthy_period(state, member)
     return MemberFindings(
         is_restarting=rollout.is_restarting(state, member),
+        slow_defragmentation=defragmentation.describe_slow_defragmentation(state, member),
         unhealthy_since=period.since if period else None,
         unhealthy_until=period.until if period else None,
         healing=sentences(grace_period.describe_unavailable_node(member), _describe_remediation(state, member)),

@@ -19,6 +19,7 @@ from etcd_operator.controllers.cluster.plan.dependencies import (
     blocked_by_status,
 )
 from etcd_operator.controllers.cluster.plan.healing import corruption, quota, replacement
+from etcd_operator.controllers.cluster.plan.maintenance import defragmentation
 from etcd_operator.controllers.cluster.plan.membership import changes
 from etcd_operator.controllers.cluster.plan.recovery import force_new_cluster
 from etcd_operator.controllers.cluster.plan.restore import cutover, staging
@@ -140,9 +141,10 @@ ACCESS: Phase = (
     metadata.sync_object_metadata,
 )
 
-#: Reports what the cluster is waiting for. Defragmentation is here because it must not run during a restore.
+#: Reports what the cluster is waiting for. Defragmentation is here because any other change takes precedence.
 WAIT: Phase = (
     staging.wait_for_restore,
+    defragmentation.defragment_next_member,
     quota.resolve_nospace_alarm,
     bootstrap.wait_for_bootstrap,
     expansion.wait_for_expansion,
@@ -150,6 +152,7 @@ WAIT: Phase = (
     rollout.wait_for_restart,
     downgrade.wait_for_downgrade,
     ca_rotation.wait_for_rotation,
+    defragmentation.wait_for_defragmentation,
     workload.wait_for_members,
     requests.wait_for_certificates,
     workload.wait_for_blocker,
@@ -195,7 +198,7 @@ def decide(state: ClusterState, rejections: Rejections) -> Decision:
     A rejected write is left out until its retry is due. A rule that has no other step, or whose check has failed, is
     skipped together with the rules that depend on it.
     """
-    blocked = set(blocked_by_status(state)) if STATUS_WRITE in rejections else set()
+    blocked = set(blocked_by_status()) if STATUS_WRITE in rejections else set()
     blocked.update(blocked_by_preflight(state))
     blocked.update(blocked_by_issuer(state, set(RULES[RULES.index(requests.sync_certificate_requests) + 1 :])))
     postponed = {write for write, rejection in rejections.items() if not rejection.retry_due}

@@ -123,6 +123,8 @@ def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
             return blocker  # An outdated pod can still restart with its current version.
     if member.cannot_run:
         return _unproven_spec_blocker(state, member)
+    if member.is_defragmenting:
+        return member.unhealthy_message
     if state.membership.has_corruption_alarm:
         return "The CORRUPT alarm is active."
     if state.version_mismatch and state.desired.revision_of(member.name) != state.desired.target_revision:

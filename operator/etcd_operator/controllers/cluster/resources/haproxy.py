@@ -65,11 +65,11 @@ frontend stats
   stats refresh 5s
   stats show-legends
   stats auth "${{{STATS_USER}}}:${{{STATS_PASSWORD}}}"
-  # The only allowed admin action drains a member until its next health check. Requests with an Origin header are
-  # excluded to prevent cross-site request forgery.
+  # The only allowed admin actions drain a member until its next health check, and close its connections. Requests
+  # with an Origin header are excluded to prevent cross-site request forgery.
   http-request wait-for-body time 1s if METH_POST
   stats admin if METH_POST !{{ req.hdr(origin) -m found }} \
-{{ req.body -m reg ^s=member[0-9]+&action=hnolb&b=members(-http)?$ }}
+{{ req.body -m reg ^s=member[0-9]+&action=(hnolb|shutdown)&b=members(-http)?$ }}
 """
 
 

@@ -84,8 +84,12 @@ class MemberState:
 
     @property
     def running_since(self) -> datetime | None:
-        running = self.pod.container("etcd").running if self.pod else None
-        return running.started_at if running else None
+        return _running_since(self.pod)
+
+    @property
+    def is_defragmenting(self) -> bool:
+        """Whether it does not respond because of a defragmentation. It is neither healthy nor down."""
+        return self.unhealthy_reason == Reason.DEFRAGMENTING
 
     def has_problem(self, *reasons: Reason) -> bool:
         return self.problem is not None and self.problem.reason in reasons
@@ -254,6 +258,9 @@ def _evaluate_member(
     if problem and desired.awaits_backup and problem.reason == Reason.DATA_MISSING:
         problem = None  # The bootstrap guard stops the member until the backup is staged.
     cause = _diagnose_health(name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem)
+    is_defragmenting = cause is not None and _is_defragmenting(observed, name, pod, answer)
+    if is_defragmenting:
+        cause = member_problem(Reason.DEFRAGMENTING, describe_defragmenting_member(name))
     return MemberState(
         name=name,
         pod=pod,
@@ -262,12 +269,31 @@ def _evaluate_member(
         answer=answer,
         list_entry=list_entry,
         healthy=cause is None,
-        down=cause is not None and _is_down(observed, name, pod, answer),
+        down=cause is not None and not is_defragmenting and _is_down(observed, name, pod, answer),
         foreign=foreign,
         unhealthy_reason=cause.reason if cause else "",
         unhealthy_message=cause.message if cause else "",
         problem=problem,
     )
+
+
+def _running_since(pod: Pod | None) -> datetime | None:
+    running = pod.container("etcd").running if pod else None
+    return running.started_at if running else None
+
+
+def _is_defragmenting(observed: Observation, name: str, pod: Pod | None, answer: MemberProbe | None) -> bool:
+    """Whether requests time out on the process that was asked to defragment. It blocks them until it has finished."""
+    attempt = observed.defragmenting_member
+    if attempt is None or attempt.name != name or pod is None or pod.is_terminating or not is_running(pod):
+        return False
+    if _running_since(pod) != attempt.process_started_at or observed.placement_of(name).is_unavailable:
+        return False
+    return answer is not None and answer.error is not None and answer.error.kind == ErrorKind.TIMEOUT
+
+
+def describe_defragmenting_member(name: str) -> str:
+    return f"Member {name} is being defragmented, and serves no requests until it finishes."
 
 
 def _diagnose_foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -> Problem | None:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 
+from etcd_operator.api.cluster.defragmentation import DefragmentingMember
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login
@@ -177,6 +178,14 @@ class RestoredKeys:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class DefragmentResult:
+    """The end of a Defragment request. `attempt` is its record in the status, and `error` is `None` on success."""
+
+    attempt: DefragmentingMember
+    error: EtcdError | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """One observation of a cluster. `answers` has an entry for every member that could be queried."""
 
@@ -210,9 +219,10 @@ class Observation:
     accepted_mutations: Mapping[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
     #: etcd's recent rejection of a membership change, or "" if a change may be attempted.
     membership_refusal: str = ""
-    #: Members that were recently asked to defragment. They are not asked again if their database did not shrink.
-    #: The value is the error with which the request ended, if any.
-    defragmented: Mapping[str, EtcdError | None] = field(default_factory=dict)
+    #: How this operator process's last request to defragment a member ended.
+    defragment_result: DefragmentResult | None = None
+    #: Whether a pod is known to be saving or verifying a backup of this cluster.
+    is_backup_running: bool = False
     #: Rejected volume expansions, by claim UID.
     resize_rejections: Mapping[str, ResizeRejection] = field(default_factory=dict)
     #: The API server's dry-run rejections of the pod template, by spec revision. See `observe.template_check`.
@@ -242,6 +252,12 @@ class Observation:
     @property
     def stateful_set(self) -> Workload | None:
         return self.objects.stateful_sets.get(self.names.stateful_set)
+
+    @property
+    def defragmenting_member(self) -> DefragmentingMember | None:
+        """The member whose defragmentation the status records as started. It may have ended since."""
+        status = self.cluster.status.defragmentation
+        return status.run.current_member if status and status.run else None
 
     def placement_of(self, member: str) -> Placement:
         """Return the member's placement. If it was not read, both node states are unknown."""

@@ -33,6 +33,8 @@ def available_condition(state: ClusterState, findings: Findings) -> ConditionSta
             return _with_quorum(state, findings)
         case Quorum.LOST:
             return _without_quorum(state, findings)
+        case Quorum.UNKNOWN if all(member.is_defragmenting for member in members.members):
+            return _unavailable(Reason.DEFRAGMENTING, members.unhealthy_message)
         case Quorum.UNKNOWN:
             reason = Reason.QUORUM_UNKNOWN if members.responding_count else Reason.MEMBERS_UNREACHABLE
             message = f"The operator cannot determine whether clients can write. {members.unhealthy_message}"

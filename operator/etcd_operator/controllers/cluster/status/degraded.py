@@ -79,9 +79,8 @@ def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem
     if findings.nospace_alarm:
         return _degraded(Reason.NO_SPACE_ALARM, findings.nospace_alarm)
     members = state.membership
-    if unhealthy := [member for member in members.unhealthy if not _restarts_as_planned(state, findings, member)]:
-        messages = (sentences(member.unhealthy_message, findings.members[member.name].healing) for member in unhealthy)
-        return _degraded(Reason.MEMBERS_UNHEALTHY, *messages)
+    if unhealthy := [member for member in members.unhealthy if not _is_outage_planned(state, findings, member)]:
+        return _degraded(Reason.MEMBERS_UNHEALTHY, *(_describe_unhealthy(findings, member) for member in unhealthy))
     if problem := rejection or findings.reverted_rollout:
         return _degraded(problem.reason, problem.message)
     if findings.unexpected_data:
@@ -95,6 +94,8 @@ def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem
     if members.voter_count % 2 == 0 and members.voter_count < size and members.list is not None:
         message = f"Only {members.voter_count} of {size} members are voters until the membership change is complete."
         return _degraded(Reason.MEMBERS_INCOMPLETE, message)
+    if any(member.is_defragmenting for member in members.unhealthy):
+        return _not_degraded(Reason.DEFRAGMENTING, members.unhealthy_message)
     if restarting := [member.name for member in members.unhealthy]:
         return _not_degraded(Reason.RESTARTING_MEMBERS, f"A planned restart of {', '.join(restarting)} is in progress.")
     if proxies := proxy_problem(state):
@@ -132,8 +133,15 @@ def _healthy(state: ClusterState, findings: Findings) -> ConditionState:
     return _not_degraded(Reason.ALL_HEALTHY, "All members are healthy.")
 
 
-def _restarts_as_planned(state: ClusterState, findings: Findings, member: MemberState) -> bool:
-    """Whether the member is unavailable because of a rolling restart, and within the grace period."""
+def _describe_unhealthy(findings: Findings, member: MemberState) -> str:
+    details = findings.members[member.name]
+    return sentences(member.unhealthy_message, details.slow_defragmentation, details.healing)
+
+
+def _is_outage_planned(state: ClusterState, findings: Findings, member: MemberState) -> bool:
+    """Whether the member is unavailable because of a defragmentation or a rolling restart, and not for too long."""
+    if member.is_defragmenting:
+        return not findings.members[member.name].slow_defragmentation
     if not findings.members[member.name].is_restarting or member.problem or _is_reported_unhealthy(state, member):
         return False
     pod = member.pod

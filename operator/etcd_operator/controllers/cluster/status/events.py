@@ -3,7 +3,10 @@
 Status events result from comparing the stored status with the new one, so an operator restart does not repeat them.
 """
 
+from typing import Literal
+
 from etcd_operator.api.base import Condition
+from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.plan.common import steps
@@ -54,8 +57,6 @@ def _step_event(step: steps.Step, operation: Operation | None, *, published: boo
             return normal("MovingLeader", f"Transferring leadership to {step.member}.")
         case steps.DisarmAlarm():
             return normal("DisarmingAlarm", f"Disarming the {step.alarm.kind} alarm of member {step.member}.")
-        case steps.Defragment():
-            return normal("Defragmenting", f"Defragmenting {step.member}.")
         case steps.FillLog():
             return normal("SavingSnapshots", f"Appending {step.entries} no-op entries to the Raft log.")
         case steps.EnableDowngrade():
@@ -78,7 +79,24 @@ def events_for_status_change(before: EtcdClusterStatus | None, after: EtcdCluste
     old = {condition.type: condition for condition in (before.conditions if before else ())}
     events = [_condition_event(old.get(new.type), new) for new in after.conditions]
     events += [_backup_not_restored_event(before, after), _forced_rotation_event(before, after)]
+    events.append(_defragmentation_event(before.defragmentation if before else None, after.defragmentation))
     return [event for event in events if event is not None]
+
+
+def _defragmentation_event(before: DefragmentationStatus | None, after: DefragmentationStatus | None) -> Event | None:
+    """Report the start of each member, the end of a run, and that a run cannot start yet."""
+    before, after = before or DefragmentationStatus(), after or DefragmentationStatus()
+    run, previous = after.run, before.run
+    if run is None or run == previous:
+        if after.waiting_for and not before.waiting_for:
+            return Event(type="Normal", reason="DefragmentationPending", message=after.waiting_for)
+        return None
+    if run.phase != "Running":
+        type_: Literal["Normal", "Warning"] = "Warning" if run.phase == "Failed" else "Normal"
+        return Event(type=type_, reason=f"Defragmentation{run.phase}", message=run.message)
+    if run.current_member and run.current_member != (previous.current_member if previous else None):
+        return Event(type="Normal", reason=Reason.DEFRAGMENTING, message=run.message)
+    return None
 
 
 def _forced_rotation_event(before: EtcdClusterStatus | None, after: EtcdClusterStatus) -> Event | None:

@@ -110,6 +110,8 @@ def _check_active_operation(state: ClusterState, findings: Findings, plan: Plan)
         return _progressing(Reason.PREPARING_DOWNGRADE, findings.downgrade_preparation)
     if findings.ca_rotation:
         return _progressing(Reason.ROTATING_CA, findings.ca_rotation)
+    if (run := findings.defragmentation.run) and run.phase == "Running":
+        return _progressing(Reason.DEFRAGMENTING, run.message)
     reason = Reason.RECONCILING if state.desired.bootstrapped else Reason.BOOTSTRAPPING
     return _progressing(reason, _describe_plan(plan))
 

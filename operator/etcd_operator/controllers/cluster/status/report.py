@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
+from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.recovery import RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
@@ -20,13 +21,13 @@ from etcd_operator.api.cluster.status import (
     MemberStatus,
 )
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.cluster.plan.common.findings import Findings, MemberFindings
+from etcd_operator.controllers.cluster.plan.common.findings import Findings
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
+from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, describe_defragmenting_member
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.available import available_condition
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
@@ -85,15 +86,13 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         quorum=f"{len(members.healthy)}/{voters}",
         tolerated_failures=members.tolerated_failures,
         endpoints=_endpoints(state),
-        members=tuple(
-            _member_status(state, member, findings.members[member.name], external.get(member.name))
-            for member in members.members
-        ),
+        members=tuple(_member_status(state, member, findings, external.get(member.name)) for member in members.members),
         certificates=_certificates(state) or None,
         client_ca_rotation=findings.client_ca_rotation,
         pending_changes=pending_changes(state, findings),
         operator_rollout=operator_rollout,
         bootstrap=_bootstrap(state, findings),
+        defragmentation=None if findings.defragmentation == DefragmentationStatus() else findings.defragmentation,
         quorum_lost=findings.new_quorum_loss if available.reason == Reason.QUORUM_LOST else findings.quorum_loss,
         recovery=_recovery(state),
         restore=_restore(state, findings.restore, outcome),
@@ -175,11 +174,13 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
     return {**without_assignment(fields), "members": members}
 
 
-def _member_status(
-    state: ClusterState, member: MemberState, findings: MemberFindings, external: str | None
-) -> MemberStatus:
+def _member_status(state: ClusterState, member: MemberState, findings: Findings, external: str | None) -> MemberStatus:
     report = member.report
     leader = state.membership.leader
+    reason, message, run = member.unhealthy_reason, member.unhealthy_message, findings.defragmentation.run
+    if member.healthy and run and run.current_member and run.current_member.name == member.name:
+        # The request follows this status, and blocks the reconcile that could report it.
+        reason, message = Reason.DEFRAGMENTING, describe_defragmenting_member(member.name)
     return MemberStatus(
         name=member.name,
         id=member.member_id or None,
@@ -191,10 +192,10 @@ def _member_status(
         db_size=Quantity.from_bytes(report.db_size) if report else None,
         db_size_in_use=Quantity.from_bytes(report.db_size_in_use) if report else None,
         node=member.node,
-        reason=member.unhealthy_reason or None,
-        message=member.unhealthy_message or None,
-        unhealthy_since=findings.unhealthy_since,
-        last_unhealthy_time=findings.unhealthy_until,
+        reason=reason or None,
+        message=message or None,
+        unhealthy_since=findings.members[member.name].unhealthy_since,
+        last_unhealthy_time=findings.members[member.name].unhealthy_until,
     )
 
 

@@ -13,14 +13,13 @@ from etcd_operator.controllers.cluster.resources.secrets import Side, rotate_ann
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.revision import customized_paths
 from etcd_operator.controllers.cluster.state.desired.upgrade import newest_assigned_spec
+from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.kube.names import CLUSTER_LABEL, KUBECTL_RESTARTED_AT, RESTART, REVISION, Manifest
 from etcd_operator.core.kube.pod_template import container_patch, selector_keys, spreading_selectors
 from etcd_operator.core.problem import sentences
 
-#: etcd keeps five write-ahead log files of 64 MB, and preallocates a sixth.
-WAL_BYTES = 6 * 64_000_000
 #: How long a sidecar or an init container may take to become ready.
 SIDECAR_START_TIMEOUT = timedelta(minutes=1)
 _CONTAINER_PATH = "spec.podTemplate.spec.containers[etcd]"
@@ -143,6 +142,9 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
         yield "no TLS mode is Managed", ("tls.caDuration",)
     if spec.options.auto_compaction.mode == "Disabled":
         yield "spec.options.autoCompaction.mode is Disabled", ("options.autoCompaction.retention",)
+    if not spec.defragments_automatically:
+        fields = ("defragmentation.minUnusedPercent", "defragmentation.minUnusedSize", "defragmentation.window")
+        yield "spec.defragmentation.automatic is false, or omitted with one member", fields
     if spec.recovery.force_from is None:
         yield "spec.recovery.forceFrom is not set", ("recovery.acceptDataLoss", "recovery.skipRevisionBump")
 

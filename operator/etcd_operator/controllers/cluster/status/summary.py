@@ -22,6 +22,7 @@ _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.CORRUPTION_ALARM: "Unavailable",
     Reason.NO_SPACE_ALARM: "Unavailable",
     Reason.CLIENT_ACCESS_MISSING: "Unavailable",
+    Reason.DEFRAGMENTING: "Unavailable",
 }
 
 #: A phase, and the condition that explains it.

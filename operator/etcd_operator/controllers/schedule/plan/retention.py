@@ -9,7 +9,7 @@ from datetime import timedelta
 
 from etcd_operator.api.schedule import Retention
 from etcd_operator.controllers.schedule.state.observation import BackupRecord
-from etcd_operator.controllers.schedule.state.timetable import Timetable
+from etcd_operator.core.timetable import Timetable
 
 
 def expired_backups(

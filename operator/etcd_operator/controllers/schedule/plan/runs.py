@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.timetable import Timetable
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.timetable import Timetable
 
 #: Without `spec.maxBackupAge`, a schedule is overdue after this many consecutive runs without a good backup.
 MAX_FAILED_RUNS = 3

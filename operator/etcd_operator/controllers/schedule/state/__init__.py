@@ -1,1 +1,1 @@
-"""The observed state and the timetable of a schedule."""
+"""The observed state of a schedule."""

@@ -69,6 +69,7 @@ def test_stats_admin_allows_only_temporary_drain() -> None:
     allowed = re.compile(rule.split("req.body -m reg ")[1].split()[0])
     for backend in BACKENDS:
         assert allowed.search(f"s=member7&action=hnolb&b={backend}")
+        assert allowed.search(f"s=member7&action=shutdown&b={backend}")
     for order in ("s=member1&action=maint&b=members", "s=member1&action=hnolb&action=maint&b=members", ""):
         assert not allowed.search(order)
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
+from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.recovery import QuorumLost
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import ClientCARotation
@@ -15,6 +16,7 @@ class MemberFindings:
     """The healing timer of one member. `healing` describes what the operator will do about it, and when."""
 
     is_restarting: bool
+    slow_defragmentation: str | None
     unhealthy_since: datetime | None
     unhealthy_until: datetime | None
     healing: str
@@ -34,6 +36,7 @@ class Findings:
     ca_rotation: str | None
     client_ca_rotation: ClientCARotation | None
     expansion: str | None
+    defragmentation: DefragmentationStatus
 
     # Problems and warnings.
     expansion_problem: str | None

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Literal, Self
 
+from etcd_operator.api.cluster.defragmentation import DefragmentingMember
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side
@@ -242,7 +243,12 @@ class DisarmAlarm(_EtcdRequest):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Defragment(_EtcdRequest):
-    """Rewrite a member's database file to release unused space. `via_member` equals `member`."""
+    """Rewrite a member's database file to release unused space. `via_member` equals `member`.
+
+    The proxies first move their connections to other members. `attempt` is the record of this request in the status.
+    """
+
+    attempt: DefragmentingMember
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

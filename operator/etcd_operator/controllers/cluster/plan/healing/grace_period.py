@@ -113,8 +113,8 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
         return None
     if member.placement.is_unavailable:
         return Remediation.REPLACE
-    if member.name in state.observed.defragmented:
-        return None  # A member does not respond during defragmentation.
+    if member.is_defragmenting:
+        return None
     if member.role == "Learner" or member.pod is None:
         return None
     if member.pod.is_terminating and member.name in state.observed.placements:

@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.resources.proxy import proxy_template_pro
 from etcd_operator.controllers.cluster.resources.records import Rendering
 from etcd_operator.controllers.cluster.resources.stateful_set import render_pod_template
 from etcd_operator.controllers.cluster.state.desired.upgrade import without_frequent_snapshots
+from etcd_operator.controllers.cluster.state.desired.window import window_problems
 from etcd_operator.core.etcd.options import check_extra
 from etcd_operator.core.helper.settings import cluster_helper_problems
 
@@ -109,6 +110,7 @@ def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
         *overlay_problems(overlay, spec.version),
         *proxy_template_problems(spec.proxy),
         *cluster_helper_problems(spec),
+        *window_problems(spec.defragmentation.window),
     ]
 
 

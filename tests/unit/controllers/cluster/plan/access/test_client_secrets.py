@@ -197,7 +197,7 @@ def test_client_rules_run_after_etcd_rules() -> None:
     acting = [name for name in names if not name.startswith("wait_for")]
     of_clients = ["sync_client_secrets", "add_copies_finalizer", "sync_secret_copies", "remove_copies_finalizer"]
     # The last rule repeats while the database is full.
-    assert acting[-6:] == [*of_clients, "sync_object_metadata", "resolve_nospace_alarm"]
+    assert acting[-7:] == [*of_clients, "sync_object_metadata", "defragment_next_member", "resolve_nospace_alarm"]
 
 
 # --- in other namespaces ----------------------------------------------------------------------------------------------

@@ -13,11 +13,17 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     Plan,
 )
 from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.observation import DefragmentResult, Observation
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from support.builders import answer, down, make_desired, make_state, observation
 from support.plans import only_step, plan_for
-from support.status import available_condition, degraded_condition, progressing_condition, status_for
+from support.status import (
+    available_condition,
+    degraded_condition,
+    progressing_condition,
+    status_for,
+    with_reported_status,
+)
 
 GI = 2**30
 ALARM = "memberID:17 alarm:NOSPACE "  # a-1, whose ID is 0x11
@@ -42,13 +48,12 @@ def alarm_message(observed: Observation) -> str:
     return available_condition(state).message
 
 
-def test_members_are_defragmented_one_at_a_time_leader_last() -> None:
+def test_full_members_are_defragmented_leader_last() -> None:
     observed = with_db_sizes((2, 1), (2, 1), (2, 1))
     assert "The operator must defragment the members" in alarm_message(observed)
-    step = only_step(observed)
+    step = only_step(with_reported_status(observed))
     assert isinstance(step, Defragment)
     assert (step.member, step.via_member) == ("a-1", "a-1")
-    assert step.reason == "The database takes 2048Mi of its quota of 2Gi, but only 1024Mi is in use."
     last = only_step(with_db_sizes((2, 1), (1, 1), (1, 1)))
     assert isinstance(last, MoveLeader)
     assert (last.member, last.via_member) == ("a-1", "a-0")
@@ -68,18 +73,15 @@ def test_corruption_blocks_quota_remediation() -> None:
         with_db_sizes((1, 1), (1, 1), (1, 1), errors=differs),
         with_db_sizes((2, 1), (2, 1), (2, 1), errors=differs),
     ):
-        assert plan_for(observed).steps == ()
+        assert plan_for(with_reported_status(observed)).steps == ()
 
 
 def test_ineffective_defragmentation_is_not_repeated() -> None:
-    observed = replace(with_db_sizes((1, 1), (2, 1), (2, 1)), defragmented={"a-1": None})
-    step = only_step(observed)
-    assert isinstance(step, Defragment)
-    assert step.member == "a-2"
-    observed = replace(with_db_sizes((1, 1), (2, 1), (1, 1)), defragmented={"a-1": None, "a-2": None})
+    observed = with_reported_status(with_db_sizes((1, 1), (2, 1), (2, 1)))
+    result = DefragmentResult(attempt=only_step(observed).attempt, error=None)
+    observed = with_reported_status(replace(observed, defragment_result=result))
     assert plan_for(observed).steps == ()
     assert "Defragmenting a-1 freed no space" in alarm_message(observed)
-    assert "raise spec.storage.size" in alarm_message(observed)
 
 
 def test_database_full_of_live_data_requires_user_action() -> None:
@@ -90,7 +92,7 @@ def test_database_full_of_live_data_requires_user_action() -> None:
 
 
 def test_no_defragmentation_while_a_member_is_down() -> None:
-    observed = down(with_db_sizes((2, 1), (2, 1), (2, 1)), "a-2")
+    observed = down(with_reported_status(with_db_sizes((2, 1), (2, 1), (2, 1))), "a-2")
     assert not any(isinstance(step, CommitDatabase | Defragment | DisarmAlarm) for step in plan_for(observed).steps)
 
 

@@ -30,6 +30,7 @@ from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Member, MemberList, hex_id
 from etcd_operator.core.kube import names as n
 from support.builders import (
+    EARLIER,
     NOW,
     annotated,
     answer,
@@ -137,7 +138,9 @@ def test_unready_sidecar_does_not_start_timer() -> None:
 
 def test_member_is_not_replaced_during_defragmentation() -> None:
     assert isinstance(only_step(with_unhealthy_interval(with_unhealthy_member(observation()))), RemoveMember)
-    busy = replace(observation(), defragmented={"a-1": None})
+    attempt = {"name": "a-1", "startedAt": EARLIER, "processStartedAt": EARLIER, "dbSizeBytes": 1}
+    run = {"phase": "Running", "trigger": "Request", "startedAt": EARLIER, "currentMember": attempt}
+    busy = observation(status={"defragmentation": {"run": run}})
     assert timer_interval(with_unhealthy_interval(with_unhealthy_member(busy))) is None
     assert plan_for(with_unhealthy_interval(with_unhealthy_member(busy))).steps == ()
     assert timer_interval(with_unhealthy_interval(with_unhealthy_member(busy, place=NODE_NOT_READY))), (

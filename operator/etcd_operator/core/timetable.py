@@ -31,21 +31,27 @@ class InvalidScheduleError(Exception):
 class Timetable:
     """The run times of a schedule, in UTC and on whole minutes."""
 
-    def __init__(self, expression: str, zone: str) -> None:
-        """Raises `InvalidScheduleError` if an argument is invalid or the expression never matches."""
+    def __init__(self, expression: str, zone: str, *, path: str = "spec") -> None:
+        """Raises `InvalidScheduleError` if an argument is invalid or the expression never matches.
+
+        Args:
+            path: The object that has the fields `schedule` and `timeZone`, for error messages.
+        """
         self._expression = MACROS.get(expression.lower(), expression)
         try:
             self._zone = ZoneInfo(zone)
         except (KeyError, ValueError, OSError):  # The name is unknown, malformed, or a directory.
             raise InvalidScheduleError(
-                f"Time zone {zone!r} is unknown. Set spec.timeZone to an IANA name such as Europe/Berlin."
+                f"Time zone {zone!r} is unknown. Set {path}.timeZone to an IANA name such as Europe/Berlin."
             ) from None
         try:
             CronSim(self._expression, _REFERENCE_DATE)
         except CronSimError as error:
-            raise InvalidScheduleError(f"Schedule {expression!r} is invalid: {error}. Correct spec.schedule.") from None
+            raise InvalidScheduleError(
+                f"Schedule {expression!r} is invalid: {error}. Correct {path}.schedule."
+            ) from None
         if self.next(_REFERENCE_DATE) is None:
-            raise InvalidScheduleError(f"Schedule {expression!r} matches no date. Correct spec.schedule.")
+            raise InvalidScheduleError(f"Schedule {expression!r} matches no date. Correct {path}.schedule.")
 
     def next(self, after: datetime) -> datetime | None:
         """Return the first run time later than `after`, or None if there is none within 50 years."""

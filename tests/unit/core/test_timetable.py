@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcd_operator.controllers.schedule.state.timetable import InvalidScheduleError, Timetable
+from etcd_operator.core.timetable import InvalidScheduleError, Timetable
 
 ZONES = ["UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Africa/Casablanca", "Asia/Kathmandu"]
 EXPRESSIONS = ["*/30 * * * *", "30 2 * * *", "15,45 1-3 * * *", "0 */2 * * *", "0 0 * * 0", "5 4 1 * *", "@hourly"]

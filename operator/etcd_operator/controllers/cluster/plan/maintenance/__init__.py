@@ -1,0 +1,1 @@
+"""Routine maintenance of the members' databases."""

@@ -1,0 +1,180 @@
+"""Decides whether a cluster needs a defragmentation, and when it is due.
+
+etcd reuses free pages, so unused space alone does no harm, and the ordinary rule is patient. The quota applies to the
+file size, however (BackendQuota, server/storage/quota.go). Near the quota, the operator therefore waits only in
+proportion to the duration of the last run. A small database is defragmented within seconds, and can fill as quickly.
+"""
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import IntEnum
+from typing import Self
+
+from etcd_operator.api.cluster.defragmentation import MAX_REQUEST_CHARACTERS, DefragmentationStatus, Trigger
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.window import opening_time
+from etcd_operator.core.etcd.model import AlarmKind, MemberReport
+from etcd_operator.core.kube.names import DEFRAGMENT
+from etcd_operator.core.kube.timestamps import timestamp
+
+#: Above these fractions of the quota, a file is near the quota, or so close that the next writes can raise the alarm.
+NEAR_QUOTA_FRACTION, FULL_QUOTA_FRACTION = 0.8, 0.9
+#: The smallest gain that is worth a defragmentation. It is a fraction of the quota to start a run near the quota, and
+#: of the file to include a member in a run.
+MIN_GAIN_FRACTION = 0.1
+
+#: For UnusedSpace: how long the space must stay unused, and the shortest time between two runs.
+UNUSED_SPACE_DELAY, UNUSED_SPACE_PAUSE = timedelta(minutes=10), timedelta(hours=6)
+#: For NearQuota: the time between two runs as a multiple of the last run's duration, and its limits.
+NEAR_QUOTA_PAUSE_FACTOR = 10
+MIN_NEAR_QUOTA_PAUSE, MAX_NEAR_QUOTA_PAUSE = timedelta(seconds=10), timedelta(hours=1)
+#: The shortest time after a failed run. Each attempt blocks the member and can fill its volume.
+RETRY_DELAY = timedelta(minutes=10)
+
+
+class Urgency(IntEnum):
+    """How much a database file needs an automatic defragmentation."""
+
+    NONE = 0
+    UNUSED_SPACE = 1
+    NEAR_QUOTA = 2
+    ALMOST_FULL = 3
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Thresholds:
+    """The settings that determine the urgency. They are small enough to keep between reconciles."""
+
+    is_automatic: bool
+    quota_bytes: int
+    min_unused_bytes: int
+    min_unused_percent: int
+
+    @classmethod
+    def of(cls, state: ClusterState) -> Self:
+        spec = state.observed.cluster.spec
+        return cls(
+            is_automatic=spec.defragments_automatically,
+            quota_bytes=state.desired.spec.options.quota_backend_bytes.bytes,
+            min_unused_bytes=spec.defragmentation.min_unused_size.bytes,
+            min_unused_percent=spec.defragmentation.min_unused_percent,
+        )
+
+    def urgency(self, report: MemberReport) -> Urgency:
+        if not self.is_automatic:
+            return Urgency.NONE
+        size, unused = report.db_size, _unused_bytes(report)
+        if size > NEAR_QUOTA_FRACTION * self.quota_bytes and unused >= MIN_GAIN_FRACTION * self.quota_bytes:
+            return Urgency.ALMOST_FULL if size > FULL_QUOTA_FRACTION * self.quota_bytes else Urgency.NEAR_QUOTA
+        if unused >= self.min_unused_bytes and 100 * unused >= self.min_unused_percent * size:
+            return Urgency.UNUSED_SPACE
+        return Urgency.NONE
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Need:
+    """A defragmentation of `members` that is needed or requested."""
+
+    trigger: Trigger
+    members: tuple[str, ...]
+    #: The earliest start, apart from the maintenance window. `None` means now.
+    not_before: datetime | None = None
+
+
+def find_need(state: ClusterState, status: DefragmentationStatus) -> Need | None:
+    """Return the most urgent need, or `None` if there is none. `status` must have the current `fragmented_since`."""
+    request = requested_value(state.observed.cluster)
+    if request is not None and request != status.accepted_request:
+        return Need(trigger="Request", members=tuple(member.name for member in state.membership.members))
+    last = status.run
+    finished_at = last.finished_at if last else None
+    retry_at = finished_at + RETRY_DELAY if last and finished_at and last.phase == "Failed" else None
+    if has_nospace_alarm(state):
+        members = freeable_members(state)
+        not_before = retry_at if last and last.trigger == "NoSpaceAlarm" else None
+        return Need(trigger="NoSpaceAlarm", members=members, not_before=not_before) if members else None
+    members = _members_with_unused_space(state)
+    if cluster_urgency(state) >= Urgency.NEAR_QUOTA:
+        not_before = finished_at + _near_quota_pause(finished_at - last.started_at) if last and finished_at else None
+        return Need(trigger="NearQuota", members=members, not_before=retry_at or not_before)
+    if status.fragmented_since is None:
+        return None
+    not_before = status.fragmented_since + UNUSED_SPACE_DELAY
+    if finished_at is not None:
+        not_before = max(not_before, finished_at + UNUSED_SPACE_PAUSE)
+    return Need(trigger="UnusedSpace", members=members, not_before=not_before)
+
+
+def _members_with_unused_space(state: ClusterState) -> tuple[str, ...]:
+    """Include members just below the thresholds, which would otherwise need a run of their own."""
+    quota_bytes = state.desired.spec.options.quota_backend_bytes.bytes
+    return tuple(
+        name
+        for name, report in member_reports(state)
+        if _unused_bytes(report) >= MIN_GAIN_FRACTION * min(report.db_size, quota_bytes)
+    )
+
+
+def _near_quota_pause(last_duration: timedelta) -> timedelta:
+    return min(max(NEAR_QUOTA_PAUSE_FACTOR * last_duration, MIN_NEAR_QUOTA_PAUSE), MAX_NEAR_QUOTA_PAUSE)
+
+
+def due_time(state: ClusterState, trigger: Trigger, not_before: datetime | None = None) -> datetime | None:
+    """Return the earliest time from now on at which a member may start, or `None` if the window is invalid."""
+    now, window = state.observed.at, state.observed.cluster.spec.defragmentation.window
+    earliest = max(now, not_before or now)
+    is_urgent = has_nospace_alarm(state) or cluster_urgency(state) is Urgency.ALMOST_FULL
+    if window is None or trigger in ("Request", "NoSpaceAlarm") or is_urgent:
+        return earliest
+    opens_at = opening_time(window, earliest)
+    return max(earliest, opens_at) if opens_at else None
+
+
+def describe_delay(state: ClusterState, need: Need) -> str | None:
+    """Describe the time that the need waits for, or return `None` if it is due."""
+    due_at = due_time(state, need.trigger, need.not_before)
+    if due_at is None:
+        return "The maintenance window is invalid."
+    if due_at <= state.observed.at:
+        return None
+    if due_at == need.not_before:
+        return f"The next defragmentation is due at {timestamp(due_at)}."
+    return f"The maintenance window opens at {timestamp(due_at)}."
+
+
+def requested_value(cluster: EtcdCluster) -> str | None:
+    """Return the annotation that requests a defragmentation, as the status stores it, or `None` if it is not set."""
+    return cluster.metadata.annotations.get(DEFRAGMENT, "")[:MAX_REQUEST_CHARACTERS] or None
+
+
+def cluster_urgency(state: ClusterState) -> Urgency:
+    thresholds = Thresholds.of(state)
+    return max((thresholds.urgency(report) for _, report in member_reports(state)), default=Urgency.NONE)
+
+
+def has_nospace_alarm(state: ClusterState) -> bool:
+    return any(alarm.kind is AlarmKind.NOSPACE for alarm in state.membership.alarms)
+
+
+def has_room(state: ClusterState, size_bytes: int) -> bool:
+    """Whether a database of this size is far enough below the quota that a NOSPACE alarm would not soon return."""
+    return size_bytes <= FULL_QUOTA_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes
+
+
+def freeable_members(state: ClusterState) -> tuple[str, ...]:
+    """Return the members that have no room, but would have room after a defragmentation."""
+    return tuple(
+        name
+        for name, report in member_reports(state)
+        if not has_room(state, report.db_size) and has_room(state, report.db_size_in_use)
+    )
+
+
+def member_reports(state: ClusterState) -> list[tuple[str, MemberReport]]:
+    """Return the name of each responding member with its status, which includes the database size."""
+    return [(member.name, member.report) for member in state.membership.members if member.report]
+
+
+def _unused_bytes(report: MemberReport) -> int:
+    return report.db_size - report.db_size_in_use

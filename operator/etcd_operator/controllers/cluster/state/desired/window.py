@@ -1,0 +1,28 @@
+"""Evaluates the maintenance window of `spec.defragmentation`."""
+
+from datetime import datetime, timedelta
+
+from etcd_operator.api.cluster.defragmentation import MaintenanceWindow
+from etcd_operator.core.timetable import InvalidScheduleError, Timetable
+
+
+def window_problems(window: MaintenanceWindow | None) -> list[str]:
+    """Return a message if the window has an error that the CRD's validation cannot detect."""
+    try:
+        if window is not None:
+            _timetable(window)
+    except InvalidScheduleError as error:
+        return [str(error)]
+    return []
+
+
+def opening_time(window: MaintenanceWindow, now: datetime) -> datetime | None:
+    """Return when the current window opened, or else when the next one opens. An invalid window never opens."""
+    try:
+        return _timetable(window).next(now - timedelta(seconds=window.duration.total_seconds()))
+    except InvalidScheduleError:
+        return None
+
+
+def _timetable(window: MaintenanceWindow) -> Timetable:
+    return Timetable(window.schedule, window.time_zone, path="spec.defragmentation.window")
