@@ -1766,7 +1766,7 @@ spec:
                   description: |-
                     Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
 
-                    Every client can read and write all keys unless you enable etcd authentication.
+                    Every client can read and write all keys unless spec.accessControl.enabled is true.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-map-keys:
@@ -1778,6 +1778,11 @@ spec:
                     type: object
                     required:
                       - name
+                    x-kubernetes-validations:
+                      - fieldPath: .permissions
+                        message: 'must be empty while omitCommonName is true: a certificate without a common name
+                          identifies no etcd user'
+                        rule: '!self.omitCommonName || !has(self.permissions) || size(self.permissions) == 0'
                     properties:
                       name:
                         description: |-
@@ -1816,6 +1821,48 @@ spec:
                           minLength: 1
                           maxLength: 63
                           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      permissions:
+                        description: |-
+                          Keys that the client may use while spec.accessControl.enabled is true. The field is then required.
+
+                          With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Taking away read access causes a rolling restart, which ends the client's open watches.
+                        type: array
+                        maxItems: 16
+                        x-kubernetes-list-map-keys:
+                          - prefix
+                        x-kubernetes-list-type: map
+                        items:
+                          description: Access to all keys that start with a prefix.
+                          type: object
+                          required:
+                            - prefix
+                            - access
+                          properties:
+                            prefix:
+                              description: Start of the keys, such as /web/. Include the final slash, because /web
+                                also matches /webhooks. The empty prefix matches all keys. There are no wildcards.
+                              type: string
+                              maxLength: 256
+                            access:
+                              description: Read allows reading and watching the keys. ReadWrite also allows writing
+                                and deleting them.
+                              type: string
+                              enum:
+                                - Read
+                                - ReadWrite
+                accessControl:
+                  description: etcd users and roles for spec.clients and for ApiServerBindings.
+                  type: object
+                  properties:
+                    enabled:
+                      description: |-
+                        If true, the operator enables etcd's authentication. Each entry of spec.clients is limited to its permissions, and each ApiServerBinding to its prefix. The Secret <cluster>-client keeps full access.
+
+                        It requires client TLS and etcd 3.5.33, 3.6.14, 3.7.1 or a later patch. Enabling it on a running cluster causes a rolling restart of the members and of bound API servers. Users that the operator did not create are not changed. Setting it back to false disables authentication, unless that was already enabled before.
+                      type: boolean
+                      default: false
+                  default:
+                    enabled: false
                 podTemplate:
                   description: |-
                     Customizations for member pods, such as labels, a node selector, tolerations or additional containers.
@@ -2584,6 +2631,8 @@ spec:
                 access:
                   networkPolicy: Managed
                   memberExposure: Internal
+                accessControl:
+                  enabled: false
                 healing:
                   replaceAfter: 5m
                   oldDataRetention: 168h
@@ -2850,6 +2899,68 @@ spec:
                     forced:
                       description: Whether the rotation continues without those API servers.
                       type: boolean
+                accessControl:
+                  description: State of etcd's users and roles. Omitted unless the operator manages them.
+                  type: object
+                  required:
+                    - phase
+                  properties:
+                    phase:
+                      description: 'Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a
+                        rolling restart is ending older watches. Enforced: etcd matches the spec, except for refused
+                        users. Disabling: spec.accessControl.enabled was set to false. Unknown: etcd''s users cannot
+                        be read.'
+                      type: string
+                      enum:
+                        - Pending
+                        - Revoking
+                        - Enforced
+                        - Disabling
+                        - Unknown
+                    authenticationEnabled:
+                      description: Whether authentication is enabled in etcd. Omitted if unknown.
+                      type: boolean
+                    users:
+                      description: The users that the spec and the ApiServerBindings request.
+                      type: array
+                      maxItems: 512
+                      x-kubernetes-list-map-keys:
+                        - name
+                      x-kubernetes-list-type: map
+                      items:
+                        description: The etcd user of an entry of spec.clients or of an ApiServerBinding.
+                        type: object
+                        required:
+                          - name
+                          - state
+                        properties:
+                          name:
+                            description: Name of the etcd user, which is the common name of its certificate.
+                            type: string
+                            maxLength: 512
+                          binding:
+                            description: The ApiServerBinding as namespace/name. Omitted for an entry of spec.clients.
+                            type: string
+                            maxLength: 512
+                          secretName:
+                            description: Name of the Secret with the certificate, in the namespace of the EtcdCluster.
+                            type: string
+                            maxLength: 512
+                          state:
+                            description: 'Pending: the user or its Secret is being written. Applied: both are up
+                              to date. Refused: see message. Retained: the binding was deleted, and its API server
+                              keeps access until you delete the Secret. Unknown: etcd''s users cannot be read.'
+                            type: string
+                            enum:
+                              - Pending
+                              - Applied
+                              - Retained
+                              - Refused
+                              - Unknown
+                          message:
+                            description: Why the user is refused.
+                            type: string
+                            maxLength: 4096
                 pendingChanges:
                   description: Spec changes that are not applied yet, each with the reason.
                   type: array
@@ -3215,6 +3326,29 @@ spec:
               rule: '!has(oldSelf.status) || !has(oldSelf.status.version) || self.spec.version == oldSelf.spec.version
                 || !self.spec.version.startsWith(''3.7.'') || !oldSelf.status.version.startsWith(''3.6.'') || int(oldSelf.status.version.split(''.'')[2])
                 >= 11'
+            - fieldPath: .spec.accessControl.enabled
+              message: 'must be false while spec.tls.client.mode is Disabled: client certificates identify the users'
+              rule: '!self.spec.accessControl.enabled || self.spec.tls.client.mode != ''Disabled'''
+            - fieldPath: .spec.clients
+              message: must each have permissions while spec.accessControl.enabled is true. For a client whose etcd
+                user you manage yourself, set permissions to []
+              rule: '!self.spec.accessControl.enabled || !has(self.spec.clients) || self.spec.clients.all(client,
+                has(client.permissions) || client.omitCommonName)'
+            - fieldPath: .spec.version
+              message: 'must be at least 3.5.33 while spec.accessControl.enabled is true: clients can bypass permissions
+                in older 3.5 releases'
+              rule: '!self.spec.accessControl.enabled || !self.spec.version.matches(''^3[.]5[.][0-9]{1,3}$'') ||
+                int(self.spec.version.substring(4)) >= 33'
+            - fieldPath: .spec.version
+              message: 'must be at least 3.6.14 while spec.accessControl.enabled is true: clients can bypass permissions
+                in older 3.6 releases'
+              rule: '!self.spec.accessControl.enabled || !self.spec.version.matches(''^3[.]6[.][0-9]{1,3}$'') ||
+                int(self.spec.version.substring(4)) >= 14'
+            - fieldPath: .spec.version
+              message: 'must be at least 3.7.1 while spec.accessControl.enabled is true: clients can bypass permissions
+                in older 3.7 releases'
+              rule: '!self.spec.accessControl.enabled || !self.spec.version.matches(''^3[.]7[.][0-9]{1,3}$'') ||
+                int(self.spec.version.substring(4)) >= 1'
             - fieldPath: .spec.image.repository
               message: has the tag of another etcd version than spec.version. Set both fields to the same version
               rule: self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+') in ['', ':' + self.spec.version, ':v'

@@ -144,6 +144,26 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.clients[0].name",
         "must not be a reserved name (root, external-etcd-operator, ca)",
     ),
+    "access control without TLS": (
+        {"accessControl": {"enabled": True}, "tls": {"client": {"mode": "Disabled"}}},
+        "spec.accessControl.enabled",
+        "must be false while spec.tls.client.mode is Disabled",
+    ),
+    "access control with a permission bypass": (
+        {"accessControl": {"enabled": True}, "version": "3.6.9"},
+        "spec.version",
+        "must be at least 3.6.14 while spec.accessControl.enabled is true",
+    ),
+    "access control without permissions": (
+        {"accessControl": {"enabled": True}, "clients": [{"name": "web"}]},
+        "spec.clients",
+        "must each have permissions",
+    ),
+    "permissions without a common name": (
+        {"clients": [{"name": "web", "omitCommonName": True, "permissions": [{"prefix": "/", "access": "Read"}]}]},
+        "spec.clients[0].permissions",
+        "must be empty while omitCommonName is true",
+    ),
     "client named ca": ({"clients": [{"name": "ca"}]}, "spec.clients[0].name", "reserved name"),
     "invalid client name": (
         {"clients": [{"name": "Web"}]},

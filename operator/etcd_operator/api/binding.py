@@ -143,7 +143,10 @@ class ApiServerBindingSpec(ApiModel):
         Field(min_length=2, max_length=256, pattern="^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$"),
         _IMMUTABLE,
     ] = "/registry"
-    """Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster. Immutable."""
+    """Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster. Immutable.
+
+    If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under this prefix.
+    """
     accept_different_data: bool = False
     """Allow the switch even if the API server's current etcd contains different objects, which it will not see."""
     allow_host_cluster: bool = False

@@ -8,6 +8,7 @@ from rich.text import Text
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, MemberStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -103,6 +104,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
         yield "Defragmentation", defragmentation
     yield "Alarms", _alarms(overview)
     yield "Certificates", _certificates(overview)
+    if status.access_control:
+        yield "Access control", _access_control(status.access_control)
     yield "Last backup", _last_backup(overview)
     if backup := failed_backup(overview):
         yield "Failed backup", _related(backup)
@@ -182,6 +185,18 @@ def _certificates(overview: Overview) -> Text:
     if not has_client_tls(cluster):
         parts.append(Text("client TLS is disabled"))
     return Text(", ").join(parts) or _UNKNOWN
+
+
+def _access_control(status: AccessControlStatus) -> Text:
+    lines = [Text(status.phase, "" if status.phase == "Enforced" else "yellow")]
+    for user in status.users:
+        subject = f"binding {user.binding}" if user.binding else f"client {user.name}"
+        detail = user.message
+        if user.state == "Retained":
+            detail = f"The binding was deleted. To end its access, delete Secret {user.secret_name}."
+        line = f"{subject}, {user.state}: {detail}" if detail else f"{subject}, {user.state}"
+        lines.append(Text(line, "" if user.state == "Applied" else "yellow"))
+    return Text("\n").join(lines)
 
 
 def _last_backup(overview: Overview) -> Text:

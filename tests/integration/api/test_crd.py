@@ -8,11 +8,13 @@ from typing import Any
 from uuid import uuid4
 
 import pytest
+import yaml
 
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import Bootstrap, Endpoints, EtcdClusterStatus, MemberStatus
 from etcd_operator.api.units import Quantity
+from etcd_operator.core.kube.names import CLIENT_PORT, Names
 from integration.api_crd_cases import BAD_FIELDS, GOOD_FIELDS, IMMUTABLE
 from integration.kubectl import Kubectl as AnyKubectl
 from integration.kubectl import KubectlResult, assert_rejected
@@ -98,6 +100,17 @@ def test_missing_spec_is_defaulted(kubectl: Kubectl, created: ClusterFactory) ->
 @pytest.mark.parametrize("sample", sorted(SAMPLES.glob("*.yaml")), ids=lambda path: path.stem)
 def test_the_samples_are_accepted(kubectl: Kubectl, sample: Path) -> None:
     kubectl.ok("apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", str(sample))
+
+
+def test_cluster_of_the_kamaji_sample_is_accepted_and_has_the_secrets_of_its_data_store(
+    kubectl: Kubectl, created: ClusterFactory
+) -> None:
+    cluster, data_store = yaml.safe_load_all((SAMPLES / "kamaji" / "datastore.yaml").read_text())
+    assert kubectl.read(created(**cluster["spec"]))["spec"]["accessControl"] == {"enabled": True}
+    names = Names(**cluster["metadata"], domain="")
+    assert data_store["spec"]["endpoints"] == [f"{names.client_host()}:{CLIENT_PORT}"]
+    for field, secret in (("certificateAuthority", names.client_ca), ("clientCertificate", names.client_access)):
+        assert {file["secretReference"]["name"] for file in data_store["spec"]["tlsConfig"][field].values()} == {secret}
 
 
 @pytest.mark.parametrize("members", [1, 3, 5, 7])

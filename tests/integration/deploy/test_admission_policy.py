@@ -283,6 +283,13 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {"metadata": {"annotations": {RESTORE: None}}},
             {"metadata": {"annotations": {RESTORE: "1"}}},
         ),
+        *(
+            ("EtcdCluster", {"accessControl": {"enabled": True}}, {"spec": {"members": 5}}, {"spec": change})
+            for change in (
+                {"accessControl": None},
+                {"clients": [{"name": "web", "permissions": [{"prefix": "", "access": "Read"}]}]},
+            )
+        ),
         (
             "EtcdBackupSchedule",
             {"store": {"s3": {"bucket": "b", "credentialsRef": THEIRS}}},

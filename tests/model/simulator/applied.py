@@ -1,13 +1,15 @@
 """State derived from the committed log: the cluster version, alarms, authentication and space in use.
 
 The relevant entries are `version <major.minor>`, `downgrade <major.minor>`, `downgrade off`, `alarm <kind> <member>`,
-`disarm <kind> <member>`, `auth enable`, `auth disable`, `fill <bytes>`, and `compact`, which frees those bytes.
+`disarm <kind> <member>`, `auth enable`, `auth disable`, `users <change>`, `fill <bytes>`, and `compact`, which frees
+those bytes.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from etcd_operator.core.etcd.options import minor_number
+from model.simulator.users import Users
 
 
 @dataclass(frozen=True)
@@ -27,6 +29,7 @@ class Applied:
     in_use: int = 0
     reported_in_use: int = 0
     auth_enabled: bool = False
+    users: Users = field(default_factory=Users)
 
     def after(self, entry: str) -> "Applied":
         """Return the state after this entry is committed."""
@@ -45,6 +48,8 @@ class Applied:
                 return replace(state, alarms=state.alarms - {_alarm(words)})
             case "auth":
                 return replace(state, auth_enabled=words == ["enable"])
+            case "users":
+                return replace(state, users=state.users.after(words))
             case "fill":
                 return replace(state, in_use=int(words[0]), reported_in_use=int(words[0]))
         return state

@@ -1,4 +1,4 @@
-"""etcd's authentication in the simulator, with `root` as the only user.
+"""etcd's authentication of the operator in the simulator. `users` has the users and roles of other clients.
 
 `integration/clients/test_etcd_auth.py` checks these rules against real etcd.
 """

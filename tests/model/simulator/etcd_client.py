@@ -10,11 +10,13 @@ ValidateConfigurationChange in api/membership/cluster.go), which is the same in 
 from collections.abc import Callable
 from typing import Protocol, TypeVar
 
+from etcd_operator.core.etcd.auth import AuthChange, AuthStatus, Permission
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.model import Alarm, Endpoint, KeyHash, Member, MemberList, MemberReport
 from model.simulator.auth import require_root
 from model.simulator.etcd import Etcd, Process
 from model.simulator.membership import Change, RaftMembership, is_change, member_id
+from model.simulator.users import Users, log_entry
 
 T = TypeVar("T")
 
@@ -114,6 +116,33 @@ class ModelClient:
         else:
             self._gate.check()
             self._log(endpoint, f"nothing {self._nothing}")
+
+    async def auth_status(self, endpoint: Endpoint, **_: float) -> AuthStatus:
+        revision, data = self._users(endpoint).revision, self._etcd.reach(endpoint).data
+        return AuthStatus(cluster_id=data.cluster_id, enabled=data.applied.auth_enabled, revision=revision)
+
+    async def user_names(self, endpoint: Endpoint, **_: float) -> frozenset[str]:
+        return frozenset(self._users(endpoint).users)
+
+    async def role_names(self, endpoint: Endpoint, **_: float) -> frozenset[str]:
+        return frozenset(self._users(endpoint).roles)
+
+    async def user_roles(self, endpoint: Endpoint, user: str, **_: float) -> frozenset[str]:
+        return self._users(endpoint).users[user]
+
+    async def role_permissions(self, endpoint: Endpoint, role: str, **_: float) -> frozenset[Permission]:
+        return self._users(endpoint).roles[role]
+
+    async def change_auth(self, endpoint: Endpoint, change: AuthChange, **_: float) -> None:
+        def commit() -> None:
+            self._users(endpoint).check(change)
+            self._log(endpoint, log_entry(change))
+
+        self._write(change.action.value, commit)
+
+    def _users(self, endpoint: Endpoint) -> Users:
+        self._gate.check()
+        return self._leader(self._reach_as_root(endpoint)).data.applied.users
 
     def _write(self, operation: str, write: Callable[[], T]) -> T:
         return self._gate.write(operation, write, lambda: EtcdError(ErrorKind.TIMEOUT, "injected"))

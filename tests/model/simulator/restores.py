@@ -14,6 +14,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.applied import Applied
 from model.simulator.etcd import Data, Etcd, Volume
 from model.simulator.membership import History, RaftMembership, cluster_id, member_id
+from model.simulator.users import Users
 from support.helpers import agent_error, agent_result
 
 
@@ -24,6 +25,7 @@ class Backup:
     entries: tuple[str, ...]
     revision: int
     auth_enabled: bool = False
+    users: Users = field(default_factory=Users)
     #: The Secret with the private key, or "" if the backup is not encrypted.
     identity_secret: str = ""
 
@@ -82,7 +84,7 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             return
         source.commit_all()
         puts = tuple(entry for _, entry in source.log[: source.commit] if entry.startswith("put "))
-        backup = Backup(puts, source.revision, source.applied.auth_enabled)
+        backup = Backup(puts, source.revision, source.applied.auth_enabled, source.applied.users)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".staging")
     assert all(item.data is not volume.directories.get(path) for item in etcd.processes.values()), (
         "the data directory is in use"
@@ -116,7 +118,7 @@ def _restore_directory(flags: dict[str, str], backup: Backup, etcd: Etcd) -> Dat
         cluster_id=restored_id,
         member_id=member_id(flags["initial-advertise-peer-urls"], token),
         membership=membership,
-        applied=Applied(auth_enabled=backup.auth_enabled),
+        applied=Applied(auth_enabled=backup.auth_enabled, users=backup.users),
         term=1,
         log=log,
         commit=len(log),

@@ -143,7 +143,7 @@ class World:
         leader = next(iter(self.etcd.leaders.values()))
         entries = [entry for _, entry in leader.data.log[: leader.data.commit] if entry.startswith("put ")]
         self.kubernetes.backups.by_name[name] = Backup(
-            tuple(entries), leader.data.revision, leader.data.applied.auth_enabled
+            tuple(entries), leader.data.revision, leader.data.applied.auth_enabled, leader.data.applied.users
         )
 
     def set_backup_status(self, name: str, **status: object) -> None:

@@ -40,6 +40,18 @@ def show(**changes: Any) -> str:
     return terminal.render(cluster_view(replace(HEALTHY, **changes)))
 
 
+def test_access_control_lists_each_user_with_its_remedy() -> None:
+    users = [
+        {"name": "web", "state": "Applied"},
+        {"name": "binding:x", "binding": "red/api", "secretName": "a-binding-1", "state": "Retained"},
+        {"name": "binding:y", "binding": "blue/api", "state": "Refused", "message": "The prefix is taken."},
+    ]
+    text = " ".join(show(cluster=cluster(accessControl={"phase": "Revoking", "users": users})).split())
+    assert "Access control: Revoking client web, Applied" in text
+    assert "binding red/api, Retained: The binding was deleted. To end its access, delete Secret a-binding-1." in text
+    assert "binding blue/api, Refused: The prefix is taken." in text
+
+
 def test_healthy_cluster() -> None:
     assert show().splitlines() == [
         "EtcdCluster team/a: Ready",

@@ -132,6 +132,8 @@ spec:
       || {{ include $changed (list "cluster" "clients") }}
       .exists(clients, clients.exists(client, size(client.?namespaces.orValue([])) > 0))
       || {{ include $changed (list "cluster" "access.bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
+      || variables.oldCluster.?accessControl.?enabled.orValue(false)
+      && (!variables.cluster.?accessControl.?enabled.orValue(false) || variables.cluster.?clients != variables.oldCluster.?clients)
   # `namespace` is a reserved word in CEL.
   - name: clientSecret
     expression: >-

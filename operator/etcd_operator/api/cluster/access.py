@@ -1,10 +1,11 @@
-"""EtcdCluster `spec.access` and `spec.clients`: network access and client certificates."""
+"""EtcdCluster `spec.access`, `spec.clients` and `spec.accessControl`: who can connect, and to which keys."""
 
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field, WithJsonSchema
 
-from etcd_operator.api.base import ATOMIC, CIDR, SET, ApiModel, Rule
+from etcd_operator.api.base import ATOMIC, BY_NAME, CIDR, SET, ApiModel, Rule
+from etcd_operator.api.limits import LongText, ShortText, Truncated
 
 #: Kubernetes syntax for label keys and values.
 _LABEL_KEY_PATTERN = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$"
@@ -93,8 +94,33 @@ RESERVED_CLIENTS = ("root", "external-etcd-operator", "ca")
 _Namespace = Annotated[str, Field(min_length=1, max_length=63, pattern=_DNS_LABEL_PATTERN)]
 
 
+#: By minor version, the first release without known ways to bypass permissions. Source: etcd's changelogs.
+MIN_ACCESS_CONTROL_VERSIONS = {(3, 5): "3.5.33", (3, 6): "3.6.14", (3, 7): "3.7.1"}
+
+_BY_PREFIX: dict[str, Any] = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["prefix"]}
+
+
+class KeyPermission(ApiModel):
+    """Access to all keys that start with a prefix."""
+
+    prefix: Annotated[str, Field(max_length=256)]
+    """Start of the keys, such as /web/. Include the final slash, because /web also matches /webhooks. The empty prefix
+    matches all keys. There are no wildcards.
+    """
+    access: Literal["Read", "ReadWrite"]
+    """Read allows reading and watching the keys. ReadWrite also allows writing and deleting them."""
+
+
 class ClientAccess(ApiModel):
     """An application that receives its own client certificate and the connection details in a Secret."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "!self.omitCommonName || !has(self.permissions) || size(self.permissions) == 0",
+            "must be empty while omitCommonName is true: a certificate without a common name identifies no etcd user",
+            field_path=".permissions",
+        ),
+    )
 
     name: Annotated[
         str,
@@ -129,6 +155,61 @@ class ClientAccess(ApiModel):
     Separate multiple namespaces in the value with underscores. A copy is deleted when you remove the label, this entry
     or the EtcdCluster. The namespace of the EtcdCluster always has the Secret and needs no label.
     """
+    permissions: Annotated[tuple[KeyPermission, ...], Field(max_length=16, json_schema_extra=_BY_PREFIX)] | None = None
+    """Keys that the client may use while spec.accessControl.enabled is true. The field is then required.
+
+    With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Taking away
+    read access causes a rolling restart, which ends the client's open watches.
+    """
+
+
+class AccessControlSpec(ApiModel):
+    """etcd users and roles that the operator manages."""
+
+    enabled: bool = False
+    """If true, the operator enables etcd's authentication. Each entry of spec.clients is limited to its permissions,
+    and each ApiServerBinding to its prefix. The Secret <cluster>-client keeps full access.
+
+    It requires client TLS and etcd 3.5.33, 3.6.14, 3.7.1 or a later patch. Enabling it on a running cluster causes a
+    rolling restart of the members and of bound API servers. Users that the operator did not create are not changed.
+    Setting it back to false disables authentication, unless that was already enabled before.
+    """
+
+
+AccessControlPhase = Literal["Pending", "Revoking", "Enforced", "Disabling", "Unknown"]
+UserState = Literal["Pending", "Applied", "Retained", "Refused", "Unknown"]
+
+
+class UserStatus(ApiModel):
+    """The etcd user of an entry of spec.clients or of an ApiServerBinding."""
+
+    name: ShortText
+    """Name of the etcd user, which is the common name of its certificate."""
+    binding: ShortText | None = None
+    """The ApiServerBinding as namespace/name. Omitted for an entry of spec.clients."""
+    secret_name: ShortText | None = None
+    """Name of the Secret with the certificate, in the namespace of the EtcdCluster."""
+    state: UserState
+    """Pending: the user or its Secret is being written. Applied: both are up to date. Refused: see message.
+    Retained: the binding was deleted, and its API server keeps access until you delete the Secret.
+    Unknown: etcd's users cannot be read.
+    """
+    message: LongText | None = None
+    """Why the user is refused."""
+
+
+class AccessControlStatus(ApiModel):
+    """Observed state of etcd's users and roles."""
+
+    phase: AccessControlPhase
+    """Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a rolling restart is ending older
+    watches. Enforced: etcd matches the spec, except for refused users. Disabling: spec.accessControl.enabled was set to
+    false. Unknown: etcd's users cannot be read.
+    """
+    authentication_enabled: bool | None = None
+    """Whether authentication is enabled in etcd. Omitted if unknown."""
+    users: Annotated[tuple[UserStatus, ...], Truncated(512), Field(json_schema_extra=BY_NAME)] = ()
+    """The users that the spec and the ApiServerBindings request."""
 
 
 _PEERS = Annotated[tuple[NetworkPolicyPeer, ...], Field(max_length=32, json_schema_extra=ATOMIC)]

@@ -58,6 +58,7 @@ class Reason(StrEnum):
     ROLLOUT_REVERTED = "RolloutReverted"
     VOLUME_EXPANSION_FAILED = "VolumeExpansionFailed"
     CLIENT_SECRET_SYNC_FAILED = "ClientSecretSyncFailed"
+    ACCESS_CONTROL_BLOCKED = "AccessControlBlocked"
     CLEANUP_FAILING = "CleanupFailing"
 
     # The operator cannot safely use the existing objects.
@@ -92,6 +93,7 @@ class Reason(StrEnum):
 
     # The reasons of the SpecWarning condition.
     SETTING_IGNORED = "SettingIgnored"
+    ROOT_CERTIFICATE_SHARED = "RootCertificateShared"
     SELECTOR_TOO_BROAD = "SelectorTooBroad"
     SIDECAR_NOT_READY = "SidecarNotReady"
     VOLUME_TOO_SMALL = "VolumeTooSmall"

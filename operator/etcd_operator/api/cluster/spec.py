@@ -19,7 +19,7 @@ from etcd_operator.api.base import (
     Rule,
 )
 from etcd_operator.api.cel import at_least, immutable, when_quantities
-from etcd_operator.api.cluster.access import AccessSpec, ClientAccess
+from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, AccessControlSpec, AccessSpec, ClientAccess
 from etcd_operator.api.cluster.defragmentation import DefragmentationSpec
 from etcd_operator.api.cluster.metadata import ObjectMetadata
 from etcd_operator.api.cluster.options import EtcdOptions
@@ -59,6 +59,31 @@ def _minimum_patch_rules() -> Iterator[Rule]:
             f" || int({current}.split('.')[2]) >= {patch}",
             f"an upgrade to {major}.{minor + 1} requires at least {minimum}. Set {recommended} first, and wait until "
             "all members run it",
+            field_path=".spec.version",
+        )
+
+
+def _access_control_rules() -> Iterator[Rule]:
+    """Yield the EtcdCluster rules that apply while spec.accessControl.enabled is true."""
+    is_off = "!self.spec.accessControl.enabled"
+    yield Rule(
+        f"{is_off} || self.spec.tls.client.mode != 'Disabled'",
+        "must be false while spec.tls.client.mode is Disabled: client certificates identify the users",
+        field_path=".spec.accessControl.enabled",
+    )
+    yield Rule(
+        f"{is_off} || !has(self.spec.clients)"
+        " || self.spec.clients.all(client, has(client.permissions) || client.omitCommonName)",
+        "must each have permissions while spec.accessControl.enabled is true. For a client whose etcd user you manage "
+        "yourself, set permissions to []",
+        field_path=".spec.clients",
+    )
+    for (major, minor), minimum in MIN_ACCESS_CONTROL_VERSIONS.items():
+        yield Rule(
+            f"{is_off} || !self.spec.version.matches('^{major}[.]{minor}[.][0-9]{{1,3}}$')"
+            f" || int(self.spec.version.substring(4)) >= {minimum.rpartition('.')[2]}",
+            f"must be at least {minimum} while spec.accessControl.enabled is true: clients can bypass permissions in "
+            f"older {major}.{minor} releases",
             field_path=".spec.version",
         )
 
@@ -203,8 +228,10 @@ class EtcdClusterSpec(ApiModel):
     clients: Annotated[tuple[ClientAccess, ...], Field(max_length=32, json_schema_extra=BY_NAME)] = ()
     """Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
 
-    Every client can read and write all keys unless you enable etcd authentication.
+    Every client can read and write all keys unless spec.accessControl.enabled is true.
     """
+    access_control: AccessControlSpec = Field(default_factory=AccessControlSpec)
+    """etcd users and roles for spec.clients and for ApiServerBindings."""
     pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
     """Customizations for member pods, such as labels, a node selector, tolerations or additional containers.
 
@@ -310,6 +337,7 @@ class EtcdCluster(ApiModel):
             field_path=".spec.version",
         ),
         *_minimum_patch_rules(),
+        *_access_control_rules(),
         Rule(
             "self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+')"
             " in ['', ':' + self.spec.version, ':v' + self.spec.version]",

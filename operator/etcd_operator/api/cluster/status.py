@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
+from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
@@ -183,6 +184,8 @@ class EtcdClusterStatus(ApiModel):
     """Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled."""
     client_ca_rotation: Annotated[ClientCARotation | None, Field(alias="clientCARotation")] = None
     """The client CA rotation that is in progress, if any. The Progressing condition reports what it waits for."""
+    access_control: AccessControlStatus | None = None
+    """State of etcd's users and roles. Omitted unless the operator manages them."""
     pending_changes: Annotated[tuple[LongText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Spec changes that are not applied yet, each with the reason."""
     operator_rollout: OperatorRollout | None = None

@@ -20,6 +20,7 @@ from aetcd import rpc
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from etcd_operator.clients.etcd import limits
+from etcd_operator.core.etcd.auth import Access, Action, AuthChange, AuthStatus, Permission
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, MAX_DETAIL_CHARS, ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.model import (
     Alarm,
@@ -239,6 +240,42 @@ class EtcdClient:
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=0, alarm=rpc.NOSPACE)
         await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
 
+    # Users and roles. etcd sends all of these requests through Raft, so even the reads need a quorum.
+
+    async def auth_status(self, endpoint: Endpoint, *, timeout: float = 2.0) -> AuthStatus:
+        request = rpc.AuthStatusRequest()
+        response = await self._call(endpoint, "Auth", "AuthStatus", request, rpc.AuthStatusResponse, timeout)
+        cluster_id = response.header.cluster_id
+        return AuthStatus(cluster_id=cluster_id, enabled=response.enabled, revision=response.authRevision)
+
+    async def user_names(self, endpoint: Endpoint, *, timeout: float = 5.0) -> frozenset[str]:
+        key = (endpoint, limits.MAX_NAME_LIST_BYTES)
+        content = await self._exchange(key, "Auth", "UserList", rpc.AuthUserListRequest(), timeout)
+        return frozenset(limits.parse_response(rpc.AuthUserListResponse, content).users)
+
+    async def role_names(self, endpoint: Endpoint, *, timeout: float = 5.0) -> frozenset[str]:
+        key = (endpoint, limits.MAX_NAME_LIST_BYTES)
+        content = await self._exchange(key, "Auth", "RoleList", rpc.AuthRoleListRequest(), timeout)
+        return frozenset(limits.parse_response(rpc.AuthRoleListResponse, content).roles)
+
+    async def user_roles(self, endpoint: Endpoint, user: str, *, timeout: float = 5.0) -> frozenset[str]:
+        request = rpc.AuthUserGetRequest(name=user)
+        response = await self._call(endpoint, "Auth", "UserGet", request, rpc.AuthUserGetResponse, timeout)
+        return frozenset(response.roles)
+
+    async def role_permissions(self, endpoint: Endpoint, role: str, *, timeout: float = 5.0) -> frozenset[Permission]:
+        request = rpc.AuthRoleGetRequest(role=role)
+        response = await self._call(endpoint, "Auth", "RoleGet", request, rpc.AuthRoleGetResponse, timeout)
+        try:
+            return frozenset(Permission(item.key, item.range_end, Access(item.permType)) for item in response.perm)
+        except ValueError:
+            raise limits.invalid_response("has an unknown permission type") from None
+
+    async def change_auth(self, endpoint: Endpoint, change: AuthChange, *, timeout: float = 5.0) -> None:
+        """Send one change. It fails if it was already made, and so can other clients' requests that are in flight."""
+        key = (endpoint, limits.MAX_RESPONSE_BYTES)
+        await self._exchange(key, "Auth", change.action.value, _auth_request(change), timeout)
+
     # Key-value access for tests, tools and keyspace comparison. The operator never writes keys.
 
     async def put(self, endpoint: Endpoint, key: bytes, value: bytes, *, timeout: float = 5.0) -> int:
@@ -393,6 +430,25 @@ def _target(address: str) -> str:
     except ValueError:
         return f"dns:///{address}"
     return f"ipv{version}:{address}"
+
+
+def _auth_request(change: AuthChange) -> Any:
+    user, role, permission = change.user, change.role, change.permission
+    keys = {"key": permission.key, "range_end": permission.range_end} if permission else {}
+    access = {"permType": int(permission.access)} if permission else {}
+    requests = {
+        Action.ADD_USER: rpc.AuthUserAddRequest(name=user, options=rpc.UserAddOptions(no_password=True)),
+        Action.DELETE_USER: rpc.AuthUserDeleteRequest(name=user),
+        Action.GRANT_ROLE: rpc.AuthUserGrantRoleRequest(user=user, role=role),
+        Action.REVOKE_ROLE: rpc.AuthUserRevokeRoleRequest(name=user, role=role),
+        Action.ADD_ROLE: rpc.AuthRoleAddRequest(name=role),
+        Action.DELETE_ROLE: rpc.AuthRoleDeleteRequest(role=role),
+        Action.GRANT_PERMISSION: rpc.AuthRoleGrantPermissionRequest(name=role, perm=rpc.Permission(**keys, **access)),
+        Action.REVOKE_PERMISSION: rpc.AuthRoleRevokePermissionRequest(role=role, **keys),
+        Action.ENABLE: rpc.AuthEnableRequest(),
+        Action.DISABLE: rpc.AuthDisableRequest(),
+    }
+    return requests[change.action]
 
 
 def _member(message: Any) -> Member:

@@ -22,6 +22,13 @@ MAX_METADATA_BYTES = 16 * KIB
 MAX_ENTRIES = 32
 MAX_URLS_PER_MEMBER = 8
 MAX_VERSION_CHARS = 64
+#: For the names of all users or all roles, including those that the operator did not create.
+MAX_NAME_LIST_BYTES = 256 * KIB
+#: For the operator's users and roles, which stay in memory. A restored backup can have others than the spec.
+MAX_MANAGED_USERS = 512
+MAX_AUTH_STORE_BYTES = 1 * MIB
+#: The approximate memory of a permission or a role name, apart from its text.
+AUTH_ENTRY_OVERHEAD_BYTES = 200
 #: gRPC parses the credentials for every channel. An RSA key of 4096 bits has 3.3 KiB.
 MAX_CREDENTIAL_CERTIFICATE_BYTES = 128 * KIB
 MAX_CREDENTIAL_KEY_BYTES = 4 * KIB

@@ -10,7 +10,12 @@ from datetime import datetime
 from etcd_operator.api.binding import ApiServerBindingStatus, BindingPhase, InstanceStatus
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
 from etcd_operator.controllers.binding.plan.rules import holds_prefix_claim
-from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNOTATION, EtcdClientConfig, was_applied
+from etcd_operator.controllers.binding.state.client_config import (
+    CA_DIGEST_ANNOTATION,
+    EtcdClientConfig,
+    mounted_secret,
+    was_applied,
+)
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
@@ -164,6 +169,7 @@ def _instance(observed: Observation, pod: Pod, desired: EtcdClientConfig | None)
     ca_digest = pod.annotations.get(CA_DIGEST_ANNOTATION, "")
     is_bound = desired is not None and ca_digest == desired.ca_digest
     is_bound = is_bound and all(flags.get(flag) == value for flag, value in (desired.flags if desired else {}).items())
+    is_bound = is_bound and desired is not None and mounted_secret(pod) in (None, desired.secret)
     started = pod.status.get("startTime")
     return InstanceStatus(
         name=pod.name,

@@ -18,6 +18,7 @@ class Reason(StrEnum):
     CLUSTER_NOT_READY = "ClusterNotReady"
     CLUSTER_NOT_EXPOSED = "ClusterNotExposed"
     NAMESPACE_NOT_ALLOWED = "NamespaceNotAllowed"
+    ACCESS_REFUSED = "AccessRefused"
     ENDPOINT_UNREACHABLE = "EndpointUnreachable"
     CLUSTER_ID_MISMATCH = "ClusterIDMismatch"
 

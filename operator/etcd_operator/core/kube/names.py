@@ -15,6 +15,7 @@ MANAGER = "external-etcd-operator"
 CLUSTER_LABEL = f"{GROUP}/cluster"
 MANAGED_BY_LABEL = "app.kubernetes.io/managed-by"
 #: On pods: "true" in the template. The operator sets "false" on a member that belongs to another etcd cluster.
+#: The template has "false" while clients must wait for access control.
 SERVING_LABEL = f"{GROUP}/serving"
 #: On the operator's pods, set by the chart if there are shards: the name of their shard.
 OPERATOR_SHARD_LABEL = f"{GROUP}/operator-shard"
@@ -241,6 +242,11 @@ class Names:
         """The inverse of `client_secret`, or None for any other Secret."""
         client = secret.removeprefix(f"{self.client_access}-")
         return client if client != secret and secret != self.client_ca else None
+
+    @property
+    def binding_secret_prefix(self) -> str:
+        """The start of the name of each Secret with an API server's own certificate. A hash follows."""
+        return f"{self.name}-binding-"
 
     @property
     def members_service(self) -> str:

@@ -109,8 +109,10 @@ spec:
                     - Members
                   default: Proxy
                 prefix:
-                  description: Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
-                    cluster. Immutable.
+                  description: |-
+                    Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster. Immutable.
+
+                    If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under this prefix.
                   type: string
                   minLength: 2
                   maxLength: 256

@@ -34,9 +34,10 @@ from etcd_operator.controllers.binding.state.observation import BindingSummary, 
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
+from etcd_operator.core.apiserver.identity import client_secret_of
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.model import Comparison, TLSIdentity
-from etcd_operator.core.kube.names import Manifest, Names, allows_bindings_from, binding_namespaces
+from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 
@@ -90,8 +91,7 @@ class Observer:
             return base
         reference = binding.spec.cluster_ref
         cluster_namespace = reference.namespace or namespace
-        names = Names(name=reference.name, namespace=cluster_namespace, domain="")
-        access = await reader.get(SECRETS, cluster_namespace, names.client_access)
+        access = await reader.get(SECRETS, cluster_namespace, client_secret_of(cluster, raw))
         secret_copy = None
         if client_config.is_cross_namespace(base):
             secret_copy = await reader.get(SECRETS, namespace, client_config.secret_name(base))

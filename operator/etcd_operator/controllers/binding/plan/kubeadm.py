@@ -26,6 +26,7 @@ from etcd_operator.controllers.binding.state.client_config import (
     external_servers,
     parse_original_flags,
     published_servers,
+    track_flags,
 )
 from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation, published_flags
 from etcd_operator.core.apiserver.arguments import ETCD_FLAGS, split_servers
@@ -159,10 +160,11 @@ def _is_reverted(observed: Observation, node: ControlPlaneNode, original: Mappin
 
 def _build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClientConfig) -> Task:
     assert observed.cluster is not None
+    flags, original = track_flags(desired.flags, node.flags, _original_flags_json(observed, node, list(desired.flags)))
     return Task(
-        flags=dict(desired.flags),
+        flags=flags,
         annotations={
-            ORIGINAL: _original_flags_json(observed, node, list(desired.flags)),
+            ORIGINAL: original,
             BOUND_BY: observed.identity,
             CA_DIGEST_ANNOTATION: desired.ca_digest or None,
         },

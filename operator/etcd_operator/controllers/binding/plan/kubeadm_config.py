@@ -9,6 +9,7 @@ from typing import Any
 
 from etcd_operator.controllers.binding.state.client_config import (
     BOUND_BY,
+    COMPACTION_FLAG,
     ORIGINAL,
     EtcdClientConfig,
     parse_json_annotation,
@@ -21,6 +22,8 @@ from etcd_operator.core.kube.views import KubeObject
 
 _CONFIG_KEY = "ClusterConfiguration"
 _PREFIX_FLAG = "etcd-prefix"
+#: The key of the saved settings that exists only while the binding sets the compaction interval.
+_COMPACTION_KEY = "compactionInterval"
 #: Path, without extension, of the API server's client certificate and key for kubeadm's stacked etcd.
 _STACKED_CLIENT_CERT = "/etc/kubernetes/pki/apiserver-etcd-client"
 
@@ -38,13 +41,27 @@ def kubeadm_config_patch(config_map: Manifest, desired: EtcdClientConfig, identi
         if path := desired.flags[flag]:
             etcd[field] = path
     prefix = desired.flags[_PREFIX_FLAG]
-    after = _with_prefix({**before, "etcd": {"external": etcd}}, None if prefix == DEFAULT_PREFIX else prefix)
-    if after == before:
-        return None
-    original = json.dumps({"etcd": before.get("etcd"), "prefix": _prefix(before)}, sort_keys=True)
+    after = {**before, "etcd": {"external": etcd}}
+    after = _with_argument(after, _PREFIX_FLAG, None if prefix == DEFAULT_PREFIX else prefix)
+    original = json.dumps({"etcd": before.get("etcd"), "prefix": _argument(before, _PREFIX_FLAG)}, sort_keys=True)
     map_annotations = KubeObject(config_map).annotations
     saved_settings = map_annotations.get(ORIGINAL, original) if map_annotations.get(BOUND_BY) == identity else original
-    return _patch(config_map, after, saved_settings, identity)
+    after, saved_settings = _with_compaction(after, saved_settings, desired.flags.get(COMPACTION_FLAG))
+    return None if after == before else _patch(config_map, after, saved_settings, identity)
+
+
+def _with_compaction(config: dict[str, Any], saved_settings: str, interval: str | None) -> tuple[dict[str, Any], str]:
+    """Set the compaction interval and save the original one. If `interval` is None, restore the saved one."""
+    try:
+        saved = parse_json_annotation(ORIGINAL, saved_settings)
+    except ValueError:
+        return _with_argument(config, COMPACTION_FLAG, interval) if interval else config, saved_settings
+    if interval is not None:
+        saved.setdefault(_COMPACTION_KEY, _argument(config, COMPACTION_FLAG))
+        config = _with_argument(config, COMPACTION_FLAG, interval)
+    elif _COMPACTION_KEY in saved:
+        config = _with_argument(config, COMPACTION_FLAG, saved.pop(_COMPACTION_KEY))
+    return config, json.dumps(saved, sort_keys=True)
 
 
 def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None:
@@ -62,6 +79,7 @@ def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None
         "etcd-certfile": (external or {}).get("certFile", "" if external else f"{_STACKED_CLIENT_CERT}.crt"),
         "etcd-keyfile": (external or {}).get("keyFile", "" if external else f"{_STACKED_CLIENT_CERT}.key"),
         _PREFIX_FLAG: saved_settings.get("prefix") or "",
+        COMPACTION_FLAG: saved_settings.get(_COMPACTION_KEY, _argument(_read(config_map) or {}, COMPACTION_FLAG)),
     }
     return {name: str(value) for name, value in flags.items() if value}
 
@@ -91,7 +109,9 @@ def kubeadm_revert_patch(config_map: Manifest, identity: str) -> Manifest | None
     after = {key: value for key, value in current.items() if key != "etcd"}
     if saved_settings.get("etcd") is not None:
         after["etcd"] = saved_settings["etcd"]
-    return _patch(config_map, _with_prefix(after, saved_settings.get("prefix")), None, None)
+    if _COMPACTION_KEY in saved_settings:
+        after = _with_argument(after, COMPACTION_FLAG, saved_settings[_COMPACTION_KEY])
+    return _patch(config_map, _with_argument(after, _PREFIX_FLAG, saved_settings.get("prefix")), None, None)
 
 
 def _read(config_map: Manifest) -> dict[str, Any] | None:
@@ -110,25 +130,25 @@ def _patch(config_map: Manifest, after: dict[str, Any], original: str | None, id
     }
 
 
-def _prefix(config: dict[str, Any]) -> str | None:
+def _argument(config: dict[str, Any], flag: str) -> str | None:
     arguments = (config.get("apiServer") or {}).get("extraArgs") or {}
     if isinstance(arguments, dict):  # v1beta3
-        prefix = arguments.get(_PREFIX_FLAG)
+        value = arguments.get(flag)
     else:
-        prefix = next((argument.get("value") for argument in arguments if argument.get("name") == _PREFIX_FLAG), None)
-    return None if prefix is None else str(prefix)
+        value = next((argument.get("value") for argument in arguments if argument.get("name") == flag), None)
+    return None if value is None else str(value)
 
 
-def _with_prefix(config: dict[str, Any], prefix: str | None) -> dict[str, Any]:
-    if _prefix(config) == prefix:
+def _with_argument(config: dict[str, Any], flag: str, value: str | None) -> dict[str, Any]:
+    if _argument(config, flag) == value:
         return config
     server = dict(config.get("apiServer") or {})
     arguments = server.get("extraArgs") or ({} if str(config.get("apiVersion", "")).endswith("v1beta3") else [])
     if isinstance(arguments, dict):
-        extra_args: Any = {name: value for name, value in arguments.items() if name != _PREFIX_FLAG}
-        extra_args |= {} if prefix is None else {_PREFIX_FLAG: prefix}
+        extra_args: Any = {name: other for name, other in arguments.items() if name != flag}
+        extra_args |= {} if value is None else {flag: value}
     else:
-        extra_args = [argument for argument in arguments if argument.get("name") != _PREFIX_FLAG]
-        extra_args += [] if prefix is None else [{"name": _PREFIX_FLAG, "value": prefix}]
+        extra_args = [argument for argument in arguments if argument.get("name") != flag]
+        extra_args += [] if value is None else [{"name": flag, "value": value}]
     server["extraArgs"] = extra_args
     return {**config, "apiServer": server}

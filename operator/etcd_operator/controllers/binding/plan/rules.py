@@ -19,6 +19,7 @@ from etcd_operator.core.apiserver.etcd_checks import (
     check_data,
     unreachable_problem,
 )
+from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.views import Pod
@@ -177,6 +178,19 @@ def _prefixes_overlap(one: str, other: str) -> bool:
     return first.startswith(second) or second.startswith(first)
 
 
+def _check_user_exists(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    """Wait for the binding's own certificate, which the EtcdCluster issues after it has created the user."""
+    if not observed.is_confined or observed.cluster is None or observed.client_secret_data:
+        return None
+    status, name = observed.cluster.status.access_control, BindingIdentity.of(observed.raw).user
+    refusal = next((user.message for user in (status.users if status else ()) if user.name == name), None)
+    if refusal:
+        message = f"{cluster_name(observed)} creates no etcd user for this binding. {refusal}"
+        return Problem(reason=Reason.ACCESS_REFUSED, message=message)
+    message = f"Waiting for {cluster_name(observed)} to create an etcd user and a certificate for this binding."
+    return Problem(reason=Reason.CLUSTER_NOT_READY, message=message, transient=True)
+
+
 def _check_cluster_ready(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if desired is not None:
         return None
@@ -325,6 +339,7 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     control_plane.check_target_reachable,
     _check_prefix_conflict,
     control_plane.check_etcd_exposed,
+    _check_user_exists,
     _check_cluster_ready,
     _check_target_exists,
     control_plane.check_nodes_exist,

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.state.observation import Observation, published_flags
 from etcd_operator.core.apiserver import arguments, task
+from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.task import PKI_FOLDER, tls_identity
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.kube.compare import is_satisfied
@@ -35,6 +36,9 @@ CONFIG_DIGEST_ANNOTATION = f"{GROUP}/etcd-config-digest"
 #: Workload annotation with the Secret, label, and digest that an earlier binding applied, as JSON. The original flags
 #: refer to files in that Secret. Absent if there was no earlier binding.
 PREVIOUS_CONFIG_ANNOTATION = f"{GROUP}/previous-etcd-config"
+
+#: A confined API server sets this flag to 0. Only root may compact, so etcd's automatic compaction takes over.
+COMPACTION_FLAG = "etcd-compaction-interval"
 
 _FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
 
@@ -74,7 +78,7 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
     if not servers:
         return None
     encrypted = all(server.startswith("https://") for server in servers)
-    if encrypted and tls_identity(observed.client_secret_data) is None:
+    if (encrypted or observed.is_confined) and tls_identity(observed.client_secret_data) is None:
         return None
     is_kubeadm = observed.binding.spec.target.kubeadm is not None
     tls_dir = PKI_FOLDER if is_kubeadm else TLS_MOUNT_PATH
@@ -84,6 +88,7 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
             "etcd-servers": ",".join(servers),
             **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in _FILES.items()},
             "etcd-prefix": observed.binding.spec.prefix,
+            **({COMPACTION_FLAG: "0"} if observed.is_confined else {}),
         },
         secret=secret_name(observed) if encrypted and not is_kubeadm else None,
         ca_digest=ca_bundle_digest(observed.client_secret_data["ca.crt"]) if encrypted else "",
@@ -92,11 +97,12 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
 
 
 def secret_name(observed: Observation) -> str:
-    """Return the Secret that the pods mount: the EtcdCluster's client Secret or its cross-namespace copy."""
+    """Return the Secret that the pods mount: the one that the EtcdCluster provides, or its cross-namespace copy."""
     reference, metadata = observed.binding.spec.cluster_ref, observed.binding.metadata
     if is_cross_namespace(observed):
         return f"{metadata.name}-etcd-client"
-    return Names(name=reference.name, namespace=metadata.namespace, domain="").client_access
+    names = Names(name=reference.name, namespace=metadata.namespace, domain="")
+    return BindingIdentity.of(observed.raw).secret_name(names) if observed.is_confined else names.client_access
 
 
 def is_cross_namespace(observed: Observation) -> bool:
@@ -190,21 +196,39 @@ def workload_patch(observed: Observation, desired: EtcdClientConfig) -> Manifest
     configuration in place, the patch changes only annotations. Raises `UnreadableArgumentsError`.
     """
     assert observed.container is not None
-    changes = _template_changes(observed, desired.flags, desired.secret, desired.ca_digest or None)
-    if desired.client_of and _client_of(observed) != desired.client_of:
-        changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: desired.client_of}
     current_annotations = observed.workload_annotations
     is_owner = current_annotations.get(BOUND_BY) == observed.identity
-    if not changes and is_owner:
+    recorded = current_annotations.get(ORIGINAL) if is_owner else None
+    flags, original = track_flags(desired.flags, arguments.flags(observed.container), recorded)
+    changes = _template_changes(observed, flags, desired.secret, desired.ca_digest or None)
+    if desired.client_of and _client_of(observed) != desired.client_of:
+        changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: desired.client_of}
+    if not changes and is_owner and recorded in (None, original):
         return None
     new_annotations: dict[str, str | None] = {BOUND_BY: observed.identity, CONFIG_DIGEST_ANNOTATION: desired.digest}
-    if not is_owner or ORIGINAL not in current_annotations:
-        current_flags = arguments.flags(observed.container)
-        new_annotations[ORIGINAL] = json.dumps(
-            {flag: current_flags.get(flag) for flag in desired.flags}, sort_keys=True
-        )
+    if original != recorded:
+        new_annotations[ORIGINAL] = original
+    if recorded is None:
         new_annotations[PREVIOUS_CONFIG_ANNOTATION] = _previous_config(observed)
     return _patch(observed, changes, new_annotations)
+
+
+def track_flags(
+    desired: Mapping[str, str | None], current: Mapping[str, str], recorded: str | None
+) -> tuple[dict[str, str | None], str]:
+    """Return the flags to set, and the new value of the annotation with the original flags.
+
+    Access control changes which flags a binding manages. A flag that it no longer manages gets its original value back.
+    An unreadable annotation is preserved.
+    """
+    try:
+        original = {} if recorded is None else parse_original_flags(recorded)
+    except ValueError:
+        return dict(desired), recorded or ""
+    released = {COMPACTION_FLAG: original[COMPACTION_FLAG]} if COMPACTION_FLAG in original else {}
+    tracked = {flag: original.get(flag, current.get(flag)) for flag in desired}
+    is_unchanged = recorded is not None and tracked == original
+    return {**released, **desired}, str(recorded) if is_unchanged else json.dumps(tracked, sort_keys=True)
 
 
 def workload_revert_patch(observed: Observation) -> Manifest | None:
@@ -238,7 +262,7 @@ def _previous_config(observed: Observation) -> str | None:
     config_digest = observed.workload_annotations.get(CONFIG_DIGEST_ANNOTATION)
     if config_digest is None:
         return None
-    secret = (_client_volume(observed).get("secret") or {}).get("secretName")
+    secret = mounted_secret(_template(observed))
     return json.dumps(
         {"secret": secret, "clientOf": _client_of(observed), "configDigest": config_digest}, sort_keys=True
     )
@@ -254,8 +278,13 @@ def _template(observed: Observation) -> Pod:
     return observed.workload.template
 
 
-def _client_volume(observed: Observation) -> Manifest:
-    return next((volume for volume in _template(observed).spec.get("volumes") or () if volume["name"] == VOLUME), {})
+def _client_volume(pod: Pod) -> Manifest:
+    return next((volume for volume in pod.spec.get("volumes") or () if volume["name"] == VOLUME), {})
+
+
+def mounted_secret(pod: Pod) -> str | None:
+    """Return the name of the Secret that a binding has added to a pod or pod template, if any."""
+    return (_client_volume(pod).get("secret") or {}).get("secretName")
 
 
 def owning_binding_name(observed: Observation) -> str:
@@ -266,7 +295,7 @@ def owning_binding_name(observed: Observation) -> str:
 
 def has_conflicting_volume(observed: Observation) -> bool:
     """Return whether the workload has a volume with our name that no binding added."""
-    return bool(_client_volume(observed)) and CONFIG_DIGEST_ANNOTATION not in observed.workload_annotations
+    return bool(_client_volume(_template(observed))) and CONFIG_DIGEST_ANNOTATION not in observed.workload_annotations
 
 
 def parse_json_annotation(key: str, value: str) -> Manifest:

@@ -129,7 +129,8 @@ class Observation:
     at: datetime
     #: None if the EtcdCluster does not exist or does not allow the binding's namespace.
     cluster: EtcdCluster | None = None
-    #: Data of the EtcdCluster's client Secret. Empty if the Secret is missing. It has no certificates without TLS.
+    #: Data of the Secret that the EtcdCluster provides for this binding. Empty if the Secret is missing. It has no
+    #: certificates without TLS.
     client_secret_data: Mapping[str, bytes] = field(default_factory=dict)
     #: The client Secret's copy in the binding's namespace, for a cross-namespace EtcdCluster.
     secret_copy: Secret | None = None
@@ -153,6 +154,11 @@ class Observation:
     def target(self) -> WorkloadTarget | None:
         """The Deployment or StatefulSet reference, or None for other targets."""
         return self.binding.spec.target.deployment or self.binding.spec.target.stateful_set
+
+    @property
+    def is_confined(self) -> bool:
+        """Whether the API server gets its own etcd user, which can use only the keys under its prefix."""
+        return self.cluster is not None and self.cluster.spec.access_control.enabled
 
     @property
     def identity(self) -> str:

@@ -73,7 +73,7 @@ def _took_effect(step: steps.EtcdStep, membership: Membership) -> bool:
         case steps.EnableDowngrade() | steps.CancelDowngrade():
             is_enabled = any(member.report and member.report.downgrade_target for member in membership.healthy)
             return is_enabled == isinstance(step, steps.EnableDowngrade)
-        case steps.Defragment() | steps.CommitDatabase() | steps.FillLog():
+        case steps.Defragment() | steps.CommitDatabase() | steps.FillLog() | steps.ChangeAuth():
             return False  # One observation cannot prove these.
         case _:
             assert_never(step)

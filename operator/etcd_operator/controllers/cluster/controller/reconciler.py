@@ -67,7 +67,7 @@ from etcd_operator.controllers.cluster.status.events import events_for_status_ch
 from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import Manifest, binding_namespaces
 from etcd_operator.core.pki.inspection import PKIError
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
@@ -186,6 +186,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     def dependents(self, key: Key) -> Iterable[Key]:
         """The end of a rollout changes that cluster's status. The event also queues the clusters that are next."""
+        if key.kind == "ApiServerBinding":
+            return super().dependents(_any_binding(key.namespace))
         if key.kind != self.kind:
             return super().dependents(key)
         return [Key(self.kind, *name) for name in self._fleet.next_clusters()]
@@ -226,10 +228,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
         memory.previous_read = live.for_next_read()
         memory.cache_trust.on_objects_read(live.cluster.metadata.generation)
-        if backup := bootstrap_backup_name(live.cluster):
-            self._set_dependencies(memory, Key("EtcdBackup", memory.key.namespace, backup))
-        else:
-            self._set_dependencies(memory)
+        self._set_dependencies(memory, *_dependencies(live))
         marker = progress_marker(live.cluster, live.names, live.objects)
         if marker != memory.progress_marker:
             memory.progress_marker = marker
@@ -508,6 +507,18 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             if new.conditions != live.cluster.status.conditions:
                 memory.idle_since = self._clock.monotonic()
         return new
+
+
+def _dependencies(live: ObservedObjects) -> Iterable[Key]:
+    if backup := bootstrap_backup_name(live.cluster):
+        yield Key("EtcdBackup", live.names.namespace, backup)
+    if live.cluster.spec.access_control.enabled:
+        yield from map(_any_binding, binding_namespaces(live.raw))
+
+
+def _any_binding(namespace: str) -> Key:
+    """Return the key that stands for all bindings of a namespace, including those that do not exist yet."""
+    return Key("ApiServerBinding", namespace, "")
 
 
 def _is_status_outdated(live: ObservedObjects, new: EtcdClusterStatus) -> bool:

@@ -139,7 +139,7 @@ async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> 
             await _execute_client_step(executor, raw, step)
         case steps.AddMember() | steps.RemoveMember() | steps.PromoteMember() | steps.MoveLeader():
             await _send_etcd_request(executor, step)
-        case steps.DisarmAlarm() | steps.CommitDatabase() | steps.FillLog():
+        case steps.DisarmAlarm() | steps.CommitDatabase() | steps.FillLog() | steps.ChangeAuth():
             await _send_etcd_request(executor, step)
         case steps.EnableDowngrade() | steps.CancelDowngrade():
             await _send_etcd_request(executor, step)
@@ -178,6 +178,8 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
             await executor.etcd.defragment(endpoint)
         case steps.CommitDatabase():
             await executor.etcd.commit(endpoint)
+        case steps.ChangeAuth():
+            await _change_auth(executor, endpoint, step)
         case steps.FillLog():
             for _ in range(step.entries):
                 await executor.etcd.write_nothing(endpoint)
@@ -187,6 +189,13 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
             await executor.etcd.cancel_downgrade(endpoint)
         case _:
             assert_never(step)
+
+
+async def _change_auth(executor: Executor, endpoint: Endpoint, step: steps.ChangeAuth) -> None:
+    for change in step.changes:
+        if not executor.kube.may_write():
+            raise Fenced(f"{change.action.value} {change.user}")
+        await executor.etcd.change_auth(endpoint, change)
 
 
 async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:

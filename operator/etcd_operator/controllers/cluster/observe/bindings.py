@@ -1,12 +1,14 @@
-"""Reads the status of ApiServerBindings to find API servers that still use an old CA or a removed member."""
+"""Reads ApiServerBindings to find the API servers that need a user, or still use an old CA or a removed member."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 import structlog
 
 from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
 from etcd_operator.clients.kube.errors import KubeError
+from etcd_operator.controllers.cluster.state.observation import Objects, ObservedBinding
+from etcd_operator.core.apiserver.identity import BindingIdentity, client_secret_of
 from etcd_operator.core.kube.names import Manifest, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
@@ -20,7 +22,7 @@ async def find_outdated_bindings(
     cluster: Manifest,
     *,
     trusted: bytes,
-    access: Mapping[str, bytes],
+    objects: Objects,
     refresh: bool,
 ) -> tuple[str, ...]:
     """Return, as "namespace/name", the cluster's configured bindings that do not yet trust the CA bundle.
@@ -31,16 +33,35 @@ async def find_outdated_bindings(
     Args:
         watch_namespaces: The namespaces that the operator watches. Empty means all.
         trusted: The CA bundle, as PEM.
-        access: The data of the client Secret. A kubeadm binding is also outdated until all its nodes have this
+        objects: The cluster's objects. A kubeadm binding is also outdated until all its nodes have the current client
             certificate, because an older one stops working with the new CA.
         refresh: Whether to read from the API server instead of the cache.
     """
-    digests = (ca_bundle_digest(trusted), certificate_digest(access))
+    ca_digest = ca_bundle_digest(trusted)
     listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
     outdated = [f"{namespace}/*" for namespace in listed.oversized]
-    bindings = map(KubeObject, listed.items)
-    outdated += [f"{binding.namespace}/{binding.name}" for binding in bindings if _is_outdated(binding, *digests)]
+    for binding in map(KubeObject, listed.items):
+        certificate = certificate_digest(objects.secret_data(client_secret_of(cluster, binding.raw)))
+        if _is_outdated(binding, ca_digest, certificate):
+            outdated.append(f"{binding.namespace}/{binding.name}")
     return tuple(sorted(outdated))
+
+
+async def list_allowed_bindings(
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
+) -> tuple[ObservedBinding, ...] | None:
+    """Return the readable bindings in the order of their precedence for a prefix, or None if the request failed."""
+    try:
+        listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+    except KubeError as error:
+        log.info("bindings.list_failed", error=str(error))
+        return None
+    by_age = sorted(map(KubeObject, listed.items), key=lambda binding: (binding.created_at, binding.uid))
+    bindings = (
+        ObservedBinding(identity=BindingIdentity.of(binding.raw), has_claim=bool(binding.status.get("arguments")))
+        for binding in by_age
+    )
+    return tuple(sorted(bindings, key=lambda binding: not binding.has_claim))
 
 
 async def list_etcd_server_urls(

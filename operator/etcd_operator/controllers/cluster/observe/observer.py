@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.controllers.cluster.observe import bindings
+from etcd_operator.controllers.cluster.observe.auth import AuthObserver, uses_access_control
 from etcd_operator.controllers.cluster.observe.backups import is_backup_running
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
@@ -53,6 +54,7 @@ class Observer:
         )
         self._members = MemberObserver(context)
         self._restores = RestoreObserver(context.kube, context.etcd)
+        self._auth = AuthObserver(context.etcd)
 
     async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool = True) -> ObservedObjects:
         """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
@@ -64,6 +66,7 @@ class Observer:
 
     def forget(self, namespace: str, name: str) -> None:
         """Drop what is cached for a deleted EtcdCluster."""
+        self._auth.forget(namespace, name)
         self._members.forget(namespace, name)
         self._restores.forget(namespace, name)
 
@@ -82,7 +85,7 @@ class Observer:
         observed = replace(
             observed, answers=responses.answers, answered_at=responses.answered_at, hash_denial=None, restored_keys=None
         )
-        return await self._with_hashes(live, observed)
+        return await self._with_hashes(live, await self._with_auth(live, observed))
 
     async def observe(
         self,
@@ -135,7 +138,21 @@ class Observer:
             fresh_directory_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
-        return await self._with_hashes(live, observed)
+        if live.cluster.spec.access_control.enabled:
+            allowed = await bindings.list_allowed_bindings(
+                self._cache, self._watch_namespaces, live.raw, refresh=refresh
+            )
+            observed = replace(observed, bindings=allowed)
+        return await self._with_hashes(live, await self._with_auth(live, observed))
+
+    async def _with_auth(self, live: ObservedObjects, observed: Observation) -> Observation:
+        """Add etcd's users and roles if the operator manages them, or the error in reading them."""
+        if not uses_access_control(observed):
+            return observed
+        try:
+            return replace(observed, auth=await self._auth.read(observed, self.endpoints(live)), auth_error=None)
+        except EtcdError as error:
+            return replace(observed, auth=None, auth_error=error)
 
     async def _with_hashes(self, live: ObservedObjects, observed: Observation) -> Observation:
         """Add the hashes that a corruption alarm or a restore needs, or etcd's refusal to compute them."""
@@ -171,9 +188,13 @@ class Observer:
         ca = parse_stored_ca("client", live.objects.secret_data(live.names.client_ca))
         if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
             return ()
-        access = live.objects.secret_data(live.names.client_access)
         return await bindings.find_outdated_bindings(
-            self._cache, self._watch_namespaces, live.raw, trusted=ca.trust_bundle, access=access, refresh=refresh
+            self._cache,
+            self._watch_namespaces,
+            live.raw,
+            trusted=ca.trust_bundle,
+            objects=live.objects,
+            refresh=refresh,
         )
 
     async def _read_nodes(self, live: ObservedObjects) -> tuple[Node, ...] | None:

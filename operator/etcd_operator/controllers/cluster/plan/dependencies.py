@@ -7,7 +7,7 @@ dependencies that a rule checks itself: `promote_learners`, for example, require
 from collections.abc import Callable, Mapping, Set
 
 from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers, rollout, workload
-from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
+from etcd_operator.controllers.cluster.plan.access import client_secrets, control, proxy
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.plan.healing import quota, replacement
 from etcd_operator.controllers.cluster.plan.maintenance import defragmentation
@@ -56,6 +56,7 @@ _INDEPENDENT_OF_PODS: Set[Rule] = {
     expansion.expand_volumes,
     proxy.sync_network_policies,
     client_secrets.sync_client_secrets,
+    control.sync_binding_secrets,
     client_secrets.add_copies_finalizer,
     client_secrets.sync_secret_copies,
     client_secrets.remove_copies_finalizer,
@@ -84,6 +85,9 @@ _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     staging.clean_up_staging_pods: set(),
     helpers.delete_outdated_helper_pods: set(),
     workload.restore_selector_labels: set(),
+    # A rejected NetworkPolicy must not keep a restored cluster down. The Services still keep clients out.
+    control.close_client_ports: set(),
+    control.sync_access_control: {control.wait_for_access_control},
     # A recreated EtcdCluster finds a voter's data only through the record on its PVC.
     claims.record_volumes: {
         changes.promote_learners,

@@ -8,7 +8,7 @@ the observation, so ordinary rules finish it.
 from dataclasses import dataclass, replace
 
 from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers, metadata, revert, rollout, workload
-from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
+from etcd_operator.controllers.cluster.plan.access import client_secrets, control, proxy
 from etcd_operator.controllers.cluster.plan.common.rejections import STATUS_WRITE, Rejections, Write, write_of
 from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
 from etcd_operator.controllers.cluster.plan.dependencies import (
@@ -46,6 +46,7 @@ PREFLIGHT: Phase = (
 #: A restore cutover or a quorum recovery replaces the etcd cluster, so it excludes all later phases.
 OFFLINE: Phase = (
     workload.restore_selector_labels,
+    control.close_client_ports,
     cutover.cut_over_to_restored_data,
     cluster_id.finish_recording_cluster_id,
     force_new_cluster.recover_quorum,
@@ -90,7 +91,7 @@ SYNC: Phase = (
 )
 
 #: Restores fault tolerance before any planned disruption. A member with another cluster's data is isolated before
-#: clients get access.
+#: clients get access, and the users and roles are applied.
 CONVERGE: Phase = (
     replacement.reschedule_initial_members,
     replacement.delete_abandoned_claims,
@@ -98,6 +99,7 @@ CONVERGE: Phase = (
     replacement.restart_hung_member,
     replacement.replace_unhealthy_member,
     changes.restart_stale_joining_pods,
+    control.sync_access_control,
     workload.isolate_foreign_members,
     workload.publish_access,
     reload.renew_client_certificate,
@@ -135,6 +137,7 @@ ACCESS: Phase = (
     proxy.remove_proxy,
     proxy.sync_member_services,
     client_secrets.sync_client_secrets,
+    control.sync_binding_secrets,
     client_secrets.add_copies_finalizer,
     client_secrets.sync_secret_copies,
     client_secrets.remove_copies_finalizer,
@@ -154,6 +157,7 @@ WAIT: Phase = (
     ca_rotation.wait_for_rotation,
     defragmentation.wait_for_defragmentation,
     workload.wait_for_members,
+    control.wait_for_access_control,
     requests.wait_for_certificates,
     workload.wait_for_blocker,
 )

@@ -182,11 +182,22 @@ def describe_restart_cause(state: ClusterState) -> str:
         return "The operator was upgraded and generates different pods."
     if state.desired.is_rolling_out:
         return "A restart was requested."
+    if _is_revoking(state):
+        return "Access was revoked, and only a restart ends the watches that are already open."
     if any(_is_reverting(state, member) for member in state.membership.members):
         return "A change was reverted."
     if state.rotating_ca is not None:
         return f"The {state.rotating_ca.side} CA is being rotated."
     return "A pod does not match its member's configuration file."
+
+
+def _is_revoking(state: ClusterState) -> bool:
+    return state.desired.access is not None and bool(state.desired.access.outdated_pods)
+
+
+def _was_restarted_for_revocation(state: ClusterState, member: MemberState) -> bool:
+    pod = member.active_pod
+    return _is_revoking(state) and (pod is None or not state.desired.may_serve_revoked_watches(pod.uid))
 
 
 def _is_reverting(state: ClusterState, member: MemberState) -> bool:
@@ -241,7 +252,7 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
 
 def _restart_summary(state: ClusterState, done: str) -> str:
     desired, rotating_ca = state.desired, state.rotating_ca
-    if rotating_ca is None or desired.is_rolling_out:
+    if rotating_ca is None or desired.is_rolling_out or _is_revoking(state):
         return f"Restarting members ({done} done). {describe_restart_cause(state)}"
     purpose = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "stop trusting the old CA"
     return f"Rotating the {rotating_ca.side} CA. {done} members have restarted to {purpose}."
@@ -249,7 +260,8 @@ def _restart_summary(state: ClusterState, done: str) -> str:
 
 def is_restarting(state: ClusterState, member: MemberState) -> bool:
     """Whether the member was restarted for a change in progress, and has not recovered yet."""
-    return not _has_recovered(member) and (_is_reverting(state, member) or is_unready_after_update(state, member))
+    keeps_spec = _is_reverting(state, member) or _was_restarted_for_revocation(state, member)
+    return not _has_recovered(member) and (keeps_spec or is_unready_after_update(state, member))
 
 
 def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:

@@ -215,10 +215,15 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
 
 
 def isolate_foreign_members(state: ClusterState) -> Plan | None:
-    """Exclude a member from the client Service for as long as it serves another cluster's data."""
+    """Exclude a member from the client Service for as long as it serves another cluster's data.
+
+    This rule also includes the members that started while the cluster was closed to clients.
+    """
     steps: list[Step] = []
     for member in state.membership.members:
         if member.pod is None or member.report is None:
+            continue
+        if state.desired.is_closed_to_clients and not member.foreign:
             continue
         serving = "false" if member.foreign else "true"
         if member.pod.labels.get(n.SERVING_LABEL) != serving:
@@ -235,7 +240,7 @@ def publish_access(state: ClusterState) -> Plan | None:
     """
     observed, desired = state.observed, state.desired
     recorded = any(record.cluster_id == desired.cluster_id for record in volume_records(observed).values())
-    if not desired.bootstrapped or not (recorded or desired.in_memory):
+    if not desired.bootstrapped or not (recorded or desired.in_memory) or desired.is_closed_to_clients:
         return None
     service = client_service(desired, through_proxy=should_route_through_proxy(state))
     steps = (*apply_steps(state, observed.objects.services, [service]), *client_access_steps(observed, desired))

@@ -10,6 +10,7 @@ from etcd_operator.api.cluster.metadata import ObjectMetadata
 from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.records import (
+    AccessRecord,
     ClusterRecord,
     MemberRecord,
     Recovery,
@@ -92,6 +93,9 @@ class DesiredCluster:
     #: The restore before its cutover, and the last restore that reached its cutover.
     restore: Restore | None = None
     restored: Restored | None = None
+    #: The user's current `spec.accessControl.enabled`, and the progress of applying it.
+    wants_access_control: bool = False
+    access: AccessRecord | None = None
     #: By kind of object, the live annotations while a restore or recovery record in them is unreadable.
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     #: Finished restore requests and former cluster IDs, see `restore_history`.
@@ -134,6 +138,17 @@ class DesiredCluster:
     def is_switching(self) -> bool:
         """Whether a restore or recovery has assigned a new cluster ID, and no member has started with it yet."""
         return any(record is not None and record.phase == "Switching" for record in (self.restored, self.recovery))
+
+    @property
+    def is_closed_to_clients(self) -> bool:
+        """Whether clients must not connect yet, because the data may have other users and roles than the spec."""
+        if not self.wants_access_control or self.access is None:
+            return False
+        return not self.bootstrapped or self.access.cluster_id != self.cluster_id
+
+    def may_serve_revoked_watches(self, pod_uid: str) -> bool:
+        """Whether the pod may serve the watches of a client that has lost access."""
+        return self.access is not None and pod_uid in self.access.outdated_pods
 
     @property
     def is_recovering(self) -> bool:
@@ -320,6 +335,7 @@ def _cluster_record(desired: DesiredCluster) -> ClusterRecord:
         restart=desired.restart,
         log_version=desired.log_version,
         log_index=desired.log_index,
+        access=desired.access,
         recovery=desired.recovery,
         restore=desired.restore,
         restored=desired.restored,

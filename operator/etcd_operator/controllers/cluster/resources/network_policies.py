@@ -51,15 +51,16 @@ def network_policies(desired: DesiredCluster) -> list[Manifest]:
 def _members_policy(desired: DesiredCluster) -> Manifest:
     """Admit peers, proxies, the operator, clients and metrics scrapers. Members connect only to each other.
 
-    Clients are always allowed, because they connect directly while no proxy is ready. On some networks, removing that
-    rule later would break established connections.
+    Clients are allowed even with a proxy, because they connect directly while none is ready. On some networks, removing
+    that rule later would break established connections. Only pending access control keeps clients and proxies out.
     """
     members, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
+    is_open = not desired.is_closed_to_clients
     ingress = [
         allow_from([pods(members)], PEER_PORT),
-        allow_from([pods(proxies)], CLIENT_PORT, HTTP_PORT, METRICS_PORT),
+        *([allow_from([pods(proxies)], CLIENT_PORT, HTTP_PORT, METRICS_PORT)] if is_open else []),
         allow_from([operator_pods(desired.operator_namespace)], CLIENT_PORT, HTTP_PORT, METRICS_PORT, PEER_PORT),
-        _client_rule(desired),
+        *([_client_rule(desired)] if is_open else []),
         *_metrics_rules(desired, METRICS_PORT),
     ]
     egress = [allow_to(pods(members), PEER_PORT), *allow_dns()]

@@ -218,6 +218,27 @@ class Restored:
     problem: str = ""
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccessRecord:
+    """The progress of access control. It exists for as long as the operator manages etcd's users.
+
+    Attributes:
+        cluster_id: The etcd cluster to which the spec was last applied, or "". Any other one is closed to clients.
+        clients: The entries of `spec.clients` whose users the operator has created or is about to create.
+        is_restart_due: A client loses read access, so all members must restart after the change.
+        outdated_pods: UIDs of the pods that may still serve the watches of such a client.
+        was_enabled: Someone else had enabled authentication, so the operator never disables it.
+        shared_root_ca: Digest of the client CA whose root certificate API servers may have received, or "".
+    """
+
+    cluster_id: str = ""
+    clients: tuple[str, ...] = ()
+    is_restart_due: bool = False
+    outdated_pods: tuple[str, ...] = ()
+    was_enabled: bool = False
+    shared_root_ca: str = ""
+
+
 class UnreadableSection(RootModel[JsonValue]):
     """A restore or recovery section that does not match its format. It is written back unchanged."""
 
@@ -242,6 +263,7 @@ class ClusterRecord:
     restart: str = ""
     log_version: str = ""
     log_index: NonNegativeInt = 0
+    access: AccessRecord | None = None
     recovery: Annotated[Recovery | UnreadableSection, _FIRST_MATCH] | None = None
     restore: Annotated[Restore | UnreadableSection, _FIRST_MATCH] | None = None
     restored: Annotated[Restored | UnreadableSection, _FIRST_MATCH] | None = None

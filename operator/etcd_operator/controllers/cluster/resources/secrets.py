@@ -13,6 +13,7 @@ from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.tls import ClientTLS, PeerTLS
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_object, with_extra_metadata
+from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.model import ROOT_USER
 from etcd_operator.core.etcd.options import minor_number
 from etcd_operator.core.kube.names import (
@@ -132,6 +133,17 @@ def named_client_leaf(desired: DesiredCluster, client: ClientAccess) -> LeafRequ
         side="client",
         common_name="" if client.omit_common_name else client.name,
         dns_names=(client.name,),
+        server=False,
+    )
+
+
+def binding_leaf(desired: DesiredCluster, identity: BindingIdentity) -> LeafRequest:
+    """Describe the certificate of an API server that is confined to its prefix."""
+    return LeafRequest(
+        secret=identity.secret_name(desired.names),
+        side="client",
+        common_name=identity.user,
+        dns_names=("kube-apiserver",),
         server=False,
     )
 

@@ -65,7 +65,8 @@ def _template_of_revision(desired: DesiredCluster) -> Manifest:
     rendering = desired.renderings.get(desired.template_revision)
     template = deepcopy(rendering.pod_template) if rendering else render_pod_template(desired)
     annotations = {REVISION: desired.template_revision, **desired.ca_annotations}
-    return {**template, "metadata": merge(template["metadata"], {"annotations": annotations})}
+    labels = {SERVING_LABEL: "false"} if desired.is_closed_to_clients else {}
+    return {**template, "metadata": merge(template["metadata"], {"annotations": annotations, "labels": labels})}
 
 
 def render_pod_template(desired: DesiredCluster) -> Manifest:

@@ -8,6 +8,7 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import tls_sides
 from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
+from etcd_operator.controllers.cluster.state.desired.access import compaction_problems
 from etcd_operator.controllers.cluster.state.desired.cluster import compute_desired_cluster
 from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem
 from etcd_operator.controllers.cluster.state.desired.revision import find_spec_problems, pending_spec_paths, target_spec
@@ -91,6 +92,7 @@ class ClusterState:
             membership=evaluate_membership(observed, desired),
             problems=(
                 *find_spec_problems(spec),
+                *compaction_problems(observed),
                 *([adoption] if adoption else []),
                 *(_template_problems(observed) if evidence.cluster_id else provided_ca_problems(observed)),
             ),

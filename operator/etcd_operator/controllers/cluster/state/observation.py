@@ -10,6 +10,8 @@ from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import Side
+from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Handshake, KeyHash, MemberProbe
 from etcd_operator.core.kube.compare import is_satisfied
@@ -186,6 +188,14 @@ class DefragmentResult:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ObservedBinding:
+    """An ApiServerBinding that may use the cluster. `has_claim`: it has published the arguments of its API server."""
+
+    identity: BindingIdentity
+    has_claim: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """One observation of a cluster. `answers` has an entry for every member that could be queried."""
 
@@ -242,6 +252,11 @@ class Observation:
     #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
     client_secrets: ObservedClientSecrets = field(default_factory=ObservedClientSecrets)
+    #: Read only for access control. Those with a claim come first, then the older ones. `None` if unknown.
+    bindings: tuple[ObservedBinding, ...] | None = ()
+    #: etcd's users and roles, or why they could not be read. Both are `None` without access control or a quorum.
+    auth: AuthStore | None = None
+    auth_error: EtcdError | None = None
     #: The image of `etcd_operator.agent`, or "" if it is unknown or not needed.
     agent_image: str = ""
     #: A random ID for a new data directory. The observer generates it, so that planning is deterministic.

@@ -59,7 +59,7 @@ def should_route_through_proxy(state: ClusterState) -> bool:
 def proxy_problem(state: ClusterState) -> str | None:
     """Describe the unready proxies and the effect on clients. Return `None` if all are ready or still starting."""
     desired = state.desired
-    if not desired.proxy.enabled or state.membership.quorum is not Quorum.HEALTHY:
+    if not desired.proxy.enabled or state.membership.quorum is not Quorum.HEALTHY or desired.is_closed_to_clients:
         return None
     ready, replicas = len(ready_proxies(state)), desired.proxy.replicas
     reasons = [

@@ -4,6 +4,7 @@ from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.plan.common.findings import Findings
+from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.kube.conditions import ConditionState
@@ -21,6 +22,8 @@ def available_condition(state: ClusterState, findings: Findings) -> ConditionSta
         return _unavailable(Reason.INVALID_SPEC, "The cluster is not created until the spec is corrected.")
     if not state.desired.bootstrapped:
         return _unavailable(Reason.BOOTSTRAPPING, responding, "Clients get access when all members have joined.")
+    if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
+        return _closed_to_clients(state)
     if members.quorum is Quorum.HEALTHY and (missing := _describe_missing_access(state)):
         return _unavailable(Reason.CLIENT_ACCESS_MISSING if state.published else Reason.CREATING_CLIENT_ACCESS, missing)
     if findings.is_in_cutover:
@@ -43,6 +46,19 @@ def available_condition(state: ClusterState, findings: Findings) -> ConditionSta
 
 def _unavailable(reason: Reason, *messages: str | None) -> ConditionState:
     return ConditionState("Available", "False", reason, sentences(*messages))
+
+
+def _closed_to_clients(state: ClusterState) -> ConditionState:
+    restored = state.desired.restored
+    if not state.published:
+        reason = Reason.CREATING_CLIENT_ACCESS
+    elif restored is not None and restored.phase == "Starting":
+        reason = Reason.RESTORING
+    else:
+        reason = Reason.CLIENT_ACCESS_MISSING
+    message = "The cluster has a quorum, but clients cannot connect until the operator has applied the users and roles."
+    remedy = "Set spec.paused to false." if state.observed.cluster.spec.paused else access_control_problem(state)
+    return _unavailable(reason, message, remedy)
 
 
 def _with_quorum(state: ClusterState, findings: Findings) -> ConditionState:

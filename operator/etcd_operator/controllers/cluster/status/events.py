@@ -57,6 +57,8 @@ def _step_event(step: steps.Step, operation: Operation | None, *, published: boo
             return normal("MovingLeader", f"Transferring leadership to {step.member}.")
         case steps.DisarmAlarm():
             return normal("DisarmingAlarm", f"Disarming the {step.alarm.kind} alarm of member {step.member}.")
+        case steps.ChangeAuth():
+            return normal("UpdatingUsers")
         case steps.FillLog():
             return normal("SavingSnapshots", f"Appending {step.entries} no-op entries to the Raft log.")
         case steps.EnableDowngrade():

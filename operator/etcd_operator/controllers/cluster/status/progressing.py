@@ -13,6 +13,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     Plan,
     Step,
 )
+from etcd_operator.controllers.cluster.state.access_control import access_control_problem
 from etcd_operator.controllers.cluster.state.clients import client_problems
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.upgrade import storage_version_wait_message
@@ -122,6 +123,8 @@ def _check_unapplied_changes(state: ClusterState, findings: Findings) -> Conditi
     if state.pending:
         advice = "The members keep their current settings. To cancel the change, revert the fields."
         return _stopped(Reason.CHANGE_PENDING, *pending_changes(state, findings), advice)
+    if problem := access_control_problem(state):
+        return _stopped(Reason.ACCESS_CONTROL_BLOCKED, problem)
     problem = client_problems(state)
     return _stopped(Reason.CLIENT_SECRET_SYNC_FAILED, problem) if problem else None
 

@@ -29,6 +29,7 @@ from etcd_operator.controllers.cluster.state.external_addresses import external_
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, describe_defragmenting_member
 from etcd_operator.controllers.cluster.state.preflight import Scope
+from etcd_operator.controllers.cluster.status.access_control import access_control_status
 from etcd_operator.controllers.cluster.status.available import available_condition
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
 from etcd_operator.controllers.cluster.status.operator_rollout import evaluate_operator_rollout
@@ -89,6 +90,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         members=tuple(_member_status(state, member, findings, external.get(member.name)) for member in members.members),
         certificates=_certificates(state) or None,
         client_ca_rotation=findings.client_ca_rotation,
+        access_control=access_control_status(state),
         pending_changes=pending_changes(state, findings),
         operator_rollout=operator_rollout,
         bootstrap=_bootstrap(state, findings),
@@ -235,6 +237,7 @@ def _certificates(state: ClusterState) -> tuple[CertificateStatus, ...]:
     tls = state.desired.spec.tls
     secrets = [names.peer_ca, names.client_ca, names.peer_certificate, names.server_certificate, names.client_access]
     secrets += sorted(name for name in state.observed.objects.secrets if names.client_of_secret(name))
+    secrets += sorted(name for name in state.observed.objects.secrets if name.startswith(names.binding_secret_prefix))
     statuses = []
     for name in secrets:
         try:

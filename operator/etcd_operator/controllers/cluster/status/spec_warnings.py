@@ -10,6 +10,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.resources.secrets import Side, rotate_annotation
+from etcd_operator.controllers.cluster.state.access_control import is_shared_root_trusted
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.revision import customized_paths
 from etcd_operator.controllers.cluster.state.desired.upgrade import newest_assigned_spec
@@ -32,6 +33,7 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
     spec = state.observed.cluster.spec
     ignored = (
         *_inactive_fields(spec),
+        *_ignored_permissions(spec),
         *_ignored_env_sources(spec),
         *_unused_downgrade_consent(state),
         *_ignored_rotations(state),
@@ -40,6 +42,7 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
         *_stateful_set_edits(state),
     )
     warnings = {
+        Reason.ROOT_CERTIFICATE_SHARED: _shared_root_warning(state),
         Reason.SETTING_IGNORED: sentences(*ignored),
         Reason.SELECTOR_TOO_BROAD: _selector_warning(spec),
         Reason.SIDECAR_NOT_READY: _sidecar_warning(state),
@@ -48,6 +51,23 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
     }
     reason = next((reason for reason, message in warnings.items() if message), None)
     return ConditionState("SpecWarning", "True", reason, sentences(*warnings.values())) if reason else None
+
+
+def _shared_root_warning(state: ClusterState) -> str | None:
+    if not is_shared_root_trusted(state):
+        return None
+    return (
+        "API servers that were bound before access control was enabled may still have the root certificate, which can "
+        "use all keys. Rotate the client CA to invalidate it."
+    )
+
+
+def _ignored_permissions(spec: EtcdClusterSpec) -> Iterator[str]:
+    if not spec.access_control.enabled and any(client.permissions for client in spec.clients):
+        yield (
+            "The permissions in spec.clients have no effect while spec.accessControl.enabled is false. Set it to true "
+            "to enforce them."
+        )
 
 
 def _selector_warning(spec: EtcdClusterSpec) -> str | None:

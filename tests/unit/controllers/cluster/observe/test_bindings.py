@@ -1,6 +1,7 @@
 """Tests for finding API servers that still use an old CA or a removed member's address."""
 
 import asyncio
+import base64
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -11,11 +12,21 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, Resource
 from etcd_operator.controllers.cluster.observe.bindings import find_outdated_bindings, list_etcd_server_urls
+from etcd_operator.controllers.cluster.state.observation import Objects
+from etcd_operator.core.apiserver.identity import client_secret_of
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import Secret
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
 
 CLUSTER = {"metadata": {"name": "a", "namespace": "ns"}, "spec": {"access": {"bindingNamespaces": ["other"]}}}
 NEW, NEWEST = ca_bundle_digest(b"new"), certificate_digest({"tls.crt": b"newest"})
+
+
+def with_certificate(secret: str) -> Objects:
+    return Objects(secrets={secret: Secret({"data": {"tls.crt": base64.b64encode(b"newest").decode()}})})
+
+
+OBJECTS = with_certificate("a-client")
 
 
 def without_watch(list_objects: object) -> WatchCache:
@@ -72,11 +83,24 @@ def test_configured_bindings_without_new_ca_are_reported(found: Manifest, expect
 
     cache = without_watch(listed)
     assert (
-        asyncio.run(
-            find_outdated_bindings(cache, (), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"}, refresh=True)
-        )
+        asyncio.run(find_outdated_bindings(cache, (), CLUSTER, trusted=b"new", objects=OBJECTS, refresh=True))
         == expected
     )
+
+
+async def test_confined_nodes_are_compared_with_their_own_certificate() -> None:
+    nodes = binding("nodes", arguments=["--x"], caBundleDigest=NEW, certificateDigest=NEWEST)
+    cluster = {"metadata": CLUSTER["metadata"], "spec": {"accessControl": {"enabled": True}}}
+
+    async def listed(resource: Resource, namespace: str | None) -> list[Manifest]:
+        return [nodes]
+
+    async def find(objects: Objects) -> tuple[str, ...]:
+        cache = without_watch(listed)
+        return await find_outdated_bindings(cache, (), cluster, trusted=b"new", objects=objects, refresh=True)
+
+    assert await find(with_certificate(client_secret_of(cluster, nodes))) == ()
+    assert await find(OBJECTS) == ("ns/nodes",)
 
 
 def test_forbidden_namespace_does_not_block_rotation() -> None:
@@ -85,9 +109,7 @@ def test_forbidden_namespace_does_not_block_rotation() -> None:
 
     cache = without_watch(refused)
     assert (
-        asyncio.run(
-            find_outdated_bindings(cache, ("ns",), CLUSTER, trusted=b"new", access={"tls.crt": b"newest"}, refresh=True)
-        )
+        asyncio.run(find_outdated_bindings(cache, ("ns",), CLUSTER, trusted=b"new", objects=OBJECTS, refresh=True))
         == ()
     )
 

@@ -157,6 +157,8 @@ def _etcd_action(step: steps.EtcdStep) -> str:
             return f"defragment member {step.member}"
         case steps.CommitDatabase():
             return "measure the free space in the database"
+        case steps.ChangeAuth():
+            return "update etcd's users and roles"
         case steps.FillLog():
             return "trigger the Raft snapshot that the upgrade needs"
         case steps.EnableDowngrade():

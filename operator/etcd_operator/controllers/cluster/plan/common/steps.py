@@ -15,6 +15,7 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
+from etcd_operator.core.etcd.auth import AuthChange
 from etcd_operator.core.etcd.model import Alarm
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest
@@ -276,6 +277,13 @@ class CancelDowngrade(_EtcdRequest):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ChangeAuth(_EtcdRequest):
+    """Change etcd's users and roles, one request after another. The next plan continues after any of them."""
+
+    changes: tuple[AuthChange, ...]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class CopySecret:
     """Copy a client Secret to another namespace. `uid` identifies the existing copy, and is "" if there is none.
 
@@ -334,7 +342,8 @@ class CheckApply:
 
 Check = CheckDeletion | CheckReplacement | CheckApply
 MembershipStep = AddMember | RemoveMember | PromoteMember | MoveLeader
-EtcdStep = MembershipStep | DisarmAlarm | Defragment | CommitDatabase | FillLog | EnableDowngrade | CancelDowngrade
+DowngradeStep = EnableDowngrade | CancelDowngrade
+EtcdStep = MembershipStep | DowngradeStep | DisarmAlarm | Defragment | CommitDatabase | FillLog | ChangeAuth
 VolumeStep = ExpandVolume | RetainVolume | SetOwner
 ClientStep = CopySecret | DeleteCopy | SetFinalizers
 CertificateStep = IssueCA | IssueLeaf | StoreRequestKeys | RequestCertificate

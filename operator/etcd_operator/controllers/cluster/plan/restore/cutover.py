@@ -184,7 +184,7 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
     desired, members, restored = state.desired, state.membership, state.desired.restored
     if restored is None or restored.phase != "Starting" or members.quorum is not Quorum.HEALTHY:
         return None
-    if not members.confirmed or not all(member.healthy for member in members.members):
+    if not members.confirmed or not all(member.healthy for member in members.members) or desired.is_closed_to_clients:
         return None
     if problem := _key_hash_problem(state):
         return Plan(waiting=f"Verifying the restored data. {problem}")

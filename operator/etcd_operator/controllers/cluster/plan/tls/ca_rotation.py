@@ -22,6 +22,7 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     secret,
     tls_sides,
 )
+from etcd_operator.controllers.cluster.state.access_control import allowed_identities
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, Phase, StoredCA
 from etcd_operator.controllers.cluster.state.clients import clients_by_name
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -233,7 +234,10 @@ def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:
 def _leaf_secrets(state: ClusterState, side: Side) -> list[Secret | None]:
     names, secrets = state.desired.names, state.observed.objects.secrets
     secret_names = [names.peer_certificate] if side == "peer" else [names.server_certificate, names.client_access]
-    clients = [] if side == "peer" else map(names.client_secret, clients_by_name(state))
+    clients = []
+    if side == "client":
+        clients += [names.client_secret(client) for client in clients_by_name(state)]
+        clients += [identity.secret_name(names) for identity in allowed_identities(state)]
     return [*(secrets.get(name) for name in secret_names), *(secrets[name] for name in clients if name in secrets)]
 
 

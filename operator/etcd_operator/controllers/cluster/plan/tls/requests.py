@@ -14,6 +14,7 @@ from etcd_operator.controllers.cluster.resources.certificate_requests import Iss
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
+    binding_leaf,
     ca_secret_name,
     client_leaf,
     member_leaf,
@@ -21,6 +22,7 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     tls_sides,
 )
 from etcd_operator.controllers.cluster.state import issuer
+from etcd_operator.controllers.cluster.state.access_control import identities_with_certificates
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, StoredCA
 from etcd_operator.controllers.cluster.state.clients import clients_by_name
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -111,6 +113,7 @@ def _leaves(state: ClusterState, side: Side) -> list[LeafRequest]:
         leaves += [
             client_leaf(desired),
             *(named_client_leaf(desired, item) for item in clients_by_name(state).values()),
+            *(binding_leaf(desired, identity) for identity in identities_with_certificates(state)),
         ]
     return [leaf for leaf in leaves if leaf.secret not in state.observed.client_secrets.name_conflicts]
 

@@ -9,6 +9,7 @@ from typing import Any
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
+from etcd_operator.controllers.cluster.state.desired.access import compaction_problems, initial_access_record
 from etcd_operator.controllers.cluster.state.desired.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
 from etcd_operator.controllers.cluster.state.desired.downgrade import (
     can_target_older_version,
@@ -93,6 +94,8 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
         recovery=recovery if evidence.cluster_id else None,
         restore=restore,
         restored=restored,
+        wants_access_control=observed.cluster.spec.access_control.enabled,
+        access=cluster_record.access if cluster_record else initial_access_record(observed, spec),
         preserved_records=preserved_records(observed),
         restore_history=recorded_restore_history(observed, evidence.cluster_id),
         external_sans=discover_external_sans(observed),
@@ -128,7 +131,7 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     is_requested = applied_spec_json(next_spec) != applied_spec_json(desired.spec) or restart != desired.restart
     if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(desired)):
         return desired
-    if find_spec_problems(next_spec) or downgrade_problem(desired.spec.version, next_spec):
+    if find_spec_problems(next_spec) or downgrade_problem(desired.spec.version, next_spec) or compaction_problems(observed):
         return replace(desired, target_revision="")
     rendering = render(desired, next_spec)
     target = revision_of(rendering, restart)
@@ -232,12 +235,13 @@ def _template_revision(observed: Observation, desired: DesiredCluster) -> str:
 
 
 def is_outdated(desired: DesiredCluster, member: str, pod: Pod) -> bool:
-    """Whether the pod has the wrong revision, predates its configuration file, or must restart for a CA rotation."""
+    """Whether the pod has the wrong revision, or predates its configuration file, a CA bundle or a revocation."""
     pod_revision = pod.annotations.get(REVISION, desired.revision_of(member))  # It may be stripped from every pod.
     return (
         desired.member_record(member).is_outdated_pod(pod)
         or pod_revision != desired.revision_of(member)
         or bool(sides_to_restart_for(desired, pod))
+        or desired.may_serve_revoked_watches(pod.uid)
     )
 
 
@@ -273,6 +277,8 @@ def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
         members=observed.names.members(spec.members),
         bootstrap_id=observed.fresh_directory_id,
         restart=_restart_annotation(observed),
+        wants_access_control=spec.access_control.enabled,
+        access=initial_access_record(observed, spec),
         object_metadata=spec.object_metadata,
         operator_namespace=observed.operator_namespace,
         metrics_namespaces=observed.metrics_namespaces,

@@ -1,0 +1,72 @@
+"""Reads the users and roles that concern the operator."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from etcd_operator.clients.etcd import limits
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.etcd.auth import ROLE_PREFIX, AuthStatus, AuthStore, Permission, role_of
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import ROOT_USER, Endpoint
+
+T = TypeVar("T")
+
+#: Each request is a Raft entry. Concurrent ones share a disk write.
+_CONCURRENT_REQUESTS = 32
+READ_TIMEOUT_SECONDS = 10.0
+
+
+async def read_auth_store(
+    client: EtcdClient, endpoint: Endpoint, status: AuthStatus, is_relevant: Callable[[str], bool]
+) -> AuthStore:
+    """Read root, the operator's roles with their users, and the users whose names `is_relevant` accepts.
+
+    `status` must have been read before. A concurrent change then leaves the result with an outdated revision.
+
+    Raises:
+        EtcdError: A request failed, or the result exceeds a limit.
+    """
+    remaining_bytes = limits.MAX_AUTH_STORE_BYTES
+
+    def count_bytes(size: int) -> None:
+        nonlocal remaining_bytes
+        remaining_bytes -= size
+        if remaining_bytes < 0:
+            raise limits.invalid_response("has too much data in the operator's users and roles")
+
+    async def read_roles(user: str) -> frozenset[str]:
+        roles = await client.user_roles(endpoint, user)
+        count_bytes(sum(len(role) + limits.AUTH_ENTRY_OVERHEAD_BYTES for role in roles))
+        return roles
+
+    async def read_permissions(user: str) -> frozenset[Permission]:
+        permissions = await client.role_permissions(endpoint, role_of(user))
+        count_bytes(sum(len(item.key + item.range_end) + limits.AUTH_ENTRY_OVERHEAD_BYTES for item in permissions))
+        return permissions
+
+    try:
+        async with asyncio.timeout(READ_TIMEOUT_SECONDS):
+            roles = await client.role_names(endpoint)
+            marked = {role.removeprefix(ROLE_PREFIX) for role in roles if role.startswith(ROLE_PREFIX)} - {ROOT_USER}
+            names = await client.user_names(endpoint)
+            users = {user for user in names if user == ROOT_USER or user in marked or is_relevant(user)}
+            limits.check_count(marked | users, limits.MAX_MANAGED_USERS, "users and roles of the operator")
+            return AuthStore(
+                status=status,
+                users=await _read_each(read_roles, sorted(users)),
+                roles=await _read_each(read_permissions, sorted(marked)),
+            )
+    except TimeoutError:
+        raise EtcdError(ErrorKind.TIMEOUT, "reading the users and roles timed out") from None
+
+
+async def _read_each(read: Callable[[str], Awaitable[T]], names: Sequence[str]) -> dict[str, T]:
+    results: dict[str, T] = {}
+    for start in range(0, len(names), _CONCURRENT_REQUESTS):
+        batch = names[start : start + _CONCURRENT_REQUESTS]
+        for name, result in zip(batch, await asyncio.gather(*map(read, batch), return_exceptions=True), strict=True):
+            if isinstance(result, BaseException):
+                raise result
+            results[name] = result
+    return results

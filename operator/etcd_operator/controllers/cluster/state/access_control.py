@@ -1,0 +1,234 @@
+"""Determines the etcd users that the spec and the ApiServerBindings call for, and how etcd differs from them.
+
+The Secret of a binding's identity outlives the binding, because the API server keeps running and mounts it. The user
+exists for as long as that Secret does and its namespace is allowed.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess
+from etcd_operator.controllers.cluster.state.clients import clients_by_name
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.access import is_compaction_disabled, stored_identities
+from etcd_operator.controllers.cluster.state.trust import bundle_certificates, trusted_bundle
+from etcd_operator.core.apiserver.identity import BindingIdentity, is_binding_user
+from etcd_operator.core.etcd.auth import (
+    Access,
+    AuthChange,
+    AuthStore,
+    Permission,
+    changes_to_disable,
+    changes_to_enforce,
+    user_changes,
+)
+from etcd_operator.core.etcd.errors import ErrorKind
+from etcd_operator.core.etcd.options import minor_number, version_number
+from etcd_operator.core.kube.names import SERVING_LABEL
+from etcd_operator.core.pki.inspection import ca_bundle_digest
+from etcd_operator.core.problem import sentences
+
+#: Tenants can create any number of bindings. Each identity costs a Secret and an entry in the status.
+MAX_BINDING_USERS = 200
+
+_ACCESS = {"Read": Access.READ, "ReadWrite": Access.READ_WRITE}
+#: A client with one of these prefixes administers all keys, and does not claim them as its own.
+_ADMINISTRATIVE_PREFIXES = ("", "/")
+_COMPACTION_REFUSAL = (
+    "An API server that is confined to its prefix cannot compact, and spec.options.autoCompaction.mode of the "
+    "EtcdCluster is Disabled. Set it to Periodic or Revision."
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class User:
+    """An etcd user for an entry of `spec.clients` or for an API server.
+
+    Attributes:
+        secret: The Secret with its certificate.
+        identity: Set for an API server.
+        is_retained: The binding was deleted.
+        refusal: Why the operator does not create the user, or "". Other namespaces see it, so it names none of them.
+    """
+
+    name: str
+    secret: str
+    permissions: frozenset[Permission]
+    identity: BindingIdentity | None = None
+    is_retained: bool = False
+    refusal: str = ""
+
+
+def requested_users(state: ClusterState) -> list[User]:
+    """Return all users that are requested, including the refused ones."""
+    if not state.desired.wants_access_control:
+        return []
+    clients = (client for client in clients_by_name(state).values() if client.permissions)
+    return [*(_client_user(state, client) for client in clients), *_binding_users(state)]
+
+
+def _client_user(state: ClusterState, client: ClientAccess) -> User:
+    store, refusal = state.observed.auth, ""
+    if store is not None and client.name in store.users and not _is_owned(state, store, client.name):
+        refusal = (
+            f"The etcd user {client.name} exists, and the operator did not create it. Delete that user, or set the "
+            f"permissions of client {client.name} to [] to keep managing it yourself."
+        )
+    permissions = (Permission.for_prefix(item.prefix, _ACCESS[item.access]) for item in client.permissions or ())
+    secret = state.desired.names.client_secret(client.name)
+    return User(name=client.name, secret=secret, permissions=frozenset(permissions), refusal=refusal)
+
+
+def _binding_users(state: ClusterState) -> Iterator[User]:
+    """Yield the users that have a Secret, and then decide on the other bindings in the order of their precedence."""
+    bindings = state.observed.bindings
+    existing = {binding.identity for binding in bindings or ()}
+    accepted = allowed_identities(state)
+    for identity in accepted:
+        yield _binding_user(state, identity, is_retained=bindings is not None and identity not in existing)
+    stored = set(accepted)
+    candidates = [binding for binding in bindings or () if binding.identity not in stored]
+    for binding in candidates[:MAX_BINDING_USERS]:
+        refusal = _binding_refusal(state, binding.identity, accepted, has_claim=binding.has_claim)
+        if not refusal:
+            accepted.append(binding.identity)
+        yield _binding_user(state, binding.identity, refusal=refusal)
+
+
+def allowed_identities(state: ClusterState) -> list[BindingIdentity]:
+    """Return the identities that have a Secret and whose namespace may use the cluster."""
+    namespaces = {state.desired.names.namespace, *state.observed.cluster.spec.access.binding_namespaces}
+    return [identity for identity in stored_identities(state.observed) if identity.namespace in namespaces]
+
+
+def _binding_user(
+    state: ClusterState, identity: BindingIdentity, *, is_retained: bool = False, refusal: str = ""
+) -> User:
+    return User(
+        name=identity.user,
+        secret=identity.secret_name(state.desired.names),
+        permissions=frozenset({Permission.for_prefix(identity.key_prefix, Access.READ_WRITE)}),
+        identity=identity,
+        is_retained=is_retained,
+        refusal=refusal,
+    )
+
+
+def _binding_refusal(
+    state: ClusterState, identity: BindingIdentity, accepted: Sequence[BindingIdentity], *, has_claim: bool
+) -> str:
+    """Return why a binding gets no user, or "". A binding chooses its prefix, so it could ask for another's keys.
+
+    The binding controller resolves overlaps within one namespace, where a binding may take over from a deleted one.
+    """
+    if is_compaction_disabled(state.observed.cluster.spec):
+        return _COMPACTION_REFUSAL
+    if len(accepted) >= MAX_BINDING_USERS:
+        return (
+            f"The EtcdCluster has the maximum of {MAX_BINDING_USERS} users for API servers. Its owner can delete the "
+            "Secrets of the users that status.accessControl lists as Retained."
+        )
+    taken = [other.key_prefix for other in accepted if other.namespace != identity.namespace]
+    if identity.namespace != state.desired.names.namespace and not has_claim:
+        taken += _prefixes_of_clients(state)
+    if any(prefix.startswith(identity.key_prefix) or identity.key_prefix.startswith(prefix) for prefix in taken):
+        return (
+            f"Another etcd user has keys that overlap with the prefix {identity.prefix}. Recreate the binding with "
+            "another spec.prefix, or ask the owner of the EtcdCluster to remove that user."
+        )
+    return ""
+
+
+def _prefixes_of_clients(state: ClusterState) -> list[str]:
+    return [
+        permission.prefix
+        for client in state.observed.cluster.spec.clients
+        for permission in client.permissions or ()
+        if permission.access == "ReadWrite" and permission.prefix not in _ADMINISTRATIVE_PREFIXES
+    ]
+
+
+def _is_owned(state: ClusterState, store: AuthStore, user: str) -> bool:
+    """The role is the proof in a backup, and the record is the proof after someone has deleted the role."""
+    recorded = state.desired.access.clients if state.desired.access else ()
+    return user in store.roles or user in recorded or is_binding_user(user)
+
+
+def owned_users(state: ClusterState, store: AuthStore) -> set[str]:
+    """Return the operator's users that exist in etcd, or whose role does."""
+    return {user for user in (*store.users, *store.roles) if _is_owned(state, store, user)}
+
+
+def pending_auth_changes(state: ClusterState, store: AuthStore) -> list[AuthChange]:
+    """Return the requests that make etcd match the spec, in the order in which they must be sent."""
+    record = state.desired.access
+    if state.desired.wants_access_control:
+        wanted = {user.name: user.permissions for user in requested_users(state) if not user.refusal}
+        return changes_to_enforce(store, wanted, owned_users(state, store))
+    if record is None or record.was_enabled:
+        return []
+    return changes_to_disable(store, owned_users(state, store))
+
+
+def is_applied(store: AuthStore | None, user: User) -> bool:
+    """Whether etcd is known to have the user with exactly its permissions."""
+    return store is not None and not any(user_changes(store, user.name, user.permissions))
+
+
+def identities_with_certificates(state: ClusterState) -> list[BindingIdentity]:
+    """Return the identities whose Secrets must exist. A binding uses its Secret at once, so the user comes first.
+
+    Existing Secrets are also renewed after access control is disabled, because API servers may still mount them.
+    """
+    new = [user.identity for user in requested_users(state) if user.identity and _is_usable(state, user)]
+    return sorted({*allowed_identities(state), *new})
+
+
+def _is_usable(state: ClusterState, user: User) -> bool:
+    is_compacting = not is_compaction_disabled(state.desired.spec)
+    return is_compacting and not user.refusal and is_applied(state.observed.auth, user)
+
+
+def start_blocker(state: ClusterState) -> str | None:
+    """Return why the operator must not begin to manage users, or `None` if it may."""
+    if not state.desired.client_tls:
+        return "The members run without client TLS. Move the data to an EtcdCluster with client TLS."
+    reported = (member.report.version for member in state.membership.members if member.report)
+    for version in (state.desired.oldest_version, *reported):
+        minimum = MIN_ACCESS_CONTROL_VERSIONS.get(minor_number(version), version)
+        if version_number(version) < version_number(minimum):
+            return f"A member runs etcd {version}, which has permission bypasses. All must run {minimum} or later."
+    return _compaction_blocker(state)
+
+
+def _compaction_blocker(state: ClusterState) -> str | None:
+    has_bindings = bool(state.observed.bindings)
+    return _COMPACTION_REFUSAL if has_bindings and is_compaction_disabled(state.observed.cluster.spec) else None
+
+
+def access_control_problem(state: ClusterState) -> str | None:
+    """Describe what the owner of the cluster must change. A tenant's binding with a bad prefix is not included."""
+    desired, error = state.desired, state.observed.auth_error
+    if not desired.bootstrapped:
+        return None
+    if desired.wants_access_control and desired.access is None and (blocker := start_blocker(state)):
+        return sentences("Access control is not enabled.", blocker)
+    if error is not None and error.kind in (ErrorKind.AUTH, ErrorKind.OTHER):
+        return f"Cannot read etcd's users and roles: {error.message}. Check them with 'etcdctl role list'."
+    refusals = [user.refusal for user in requested_users(state) if user.identity is None]
+    return sentences(*refusals, _compaction_blocker(state)) or None
+
+
+def are_clients_kept_out(state: ClusterState) -> bool:
+    """Whether no member is an endpoint for clients, because the users and roles are not applied yet."""
+    pods = state.observed.objects.pods.values()
+    return state.desired.is_closed_to_clients and all(pod.labels.get(SERVING_LABEL) != "true" for pod in pods)
+
+
+def is_shared_root_trusted(state: ClusterState) -> bool:
+    """Whether the members still trust the CA of a root certificate that API servers may have received."""
+    record = state.desired.access
+    if record is None or not record.shared_root_ca or not state.desired.wants_access_control:
+        return False
+    trusted = bundle_certificates(trusted_bundle(state.observed, state.desired, "client"))
+    return record.shared_root_ca in map(ca_bundle_digest, trusted)

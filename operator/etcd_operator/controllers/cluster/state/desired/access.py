@@ -1,0 +1,38 @@
+"""The parts of access control that the `DesiredCluster` depends on. See `state.access_control` for the rest."""
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.controllers.cluster.resources.records import AccessRecord
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.apiserver.identity import BindingIdentity
+
+
+def initial_access_record(observed: Observation, running_spec: EtcdClusterSpec) -> AccessRecord | None:
+    """Return the record for a new or adopted cluster. It keeps clients out until the users and roles are applied."""
+    is_possible = running_spec.tls.client.mode != "Disabled"
+    return AccessRecord() if observed.cluster.spec.access_control.enabled and is_possible else None
+
+
+def stored_identities(observed: Observation) -> list[BindingIdentity]:
+    """Return the identities of API servers that have a Secret. Their bindings may have been deleted."""
+    names = observed.names
+    identities = (
+        BindingIdentity.from_secret(names, name, secret.data)
+        for name, secret in observed.objects.secrets.items()
+        if name.startswith(names.binding_secret_prefix)
+    )
+    return sorted(filter(None, identities))
+
+
+def is_compaction_disabled(spec: EtcdClusterSpec) -> bool:
+    return spec.options.auto_compaction.mode == "Disabled"
+
+
+def compaction_problems(observed: Observation) -> list[str]:
+    """Return a message if the spec disables the compaction that confined API servers rely on."""
+    spec = observed.cluster.spec
+    if not (spec.access_control.enabled and is_compaction_disabled(spec) and stored_identities(observed)):
+        return []
+    return [
+        "The field spec.options.autoCompaction.mode cannot be Disabled while access control confines API servers. "
+        "They cannot compact, so the database would reach its quota. Set it to Periodic or Revision."
+    ]

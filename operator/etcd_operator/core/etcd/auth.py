@@ -1,0 +1,164 @@
+"""etcd's users and roles as plain values, and the requests that bring them to a desired state.
+
+Each user of the operator has no password and one role. The role has the user's name after `ROLE_PREFIX`.
+Source for the behavior of the requests: server/auth/store.go, which is the same in etcd 3.5 to 3.7.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, IntEnum
+
+from etcd_operator.core.etcd.model import ROOT_USER
+
+ROLE_PREFIX = "externaletcd.io/"
+#: etcd's built-in role, which may do everything. It need not be created.
+ROOT_ROLE = "root"
+#: As a key, the lowest one. As the end of a range, no limit.
+_UNBOUNDED = b"\0"
+
+
+class Access(IntEnum):
+    """The permission types, with their numbers in api/authpb/auth.proto."""
+
+    READ = 0
+    WRITE = 1
+    READ_WRITE = 2
+
+
+@dataclass(frozen=True, order=True, slots=True)
+class Permission:
+    """Access to the keys in [key, range_end). An empty `range_end` selects only `key`."""
+
+    key: bytes
+    range_end: bytes
+    access: Access
+
+    @classmethod
+    def for_prefix(cls, prefix: str, access: Access) -> "Permission":
+        """Return the permission for all keys that start with `prefix`. The empty prefix matches every key."""
+        key = prefix.encode()
+        if not key:
+            return cls(_UNBOUNDED, _UNBOUNDED, access)
+        return cls(key, key[:-1] + bytes([key[-1] + 1]), access)  # UTF-8 has no byte 0xff.
+
+    def has_range_of(self, other: "Permission") -> bool:
+        return (self.key, self.range_end) == (other.key, other.range_end)
+
+    def contains_keys_of(self, other: "Permission") -> bool:
+        """Whether this range, which must have an end, contains all keys of the other permission."""
+        if other.key < self.key:
+            return False
+        if _UNBOUNDED in (self.range_end, other.range_end):
+            return self.range_end == _UNBOUNDED
+        return (other.range_end or other.key + b"\0") <= self.range_end
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AuthStatus:
+    """An AuthStatus response. Every change of a user or role raises `revision`, but enabling does not."""
+
+    cluster_id: int
+    enabled: bool
+    revision: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AuthStore:
+    """The part of etcd's users and roles that concerns the operator.
+
+    Attributes:
+        users: The roles of root, and of the existing users that the operator manages or is asked to manage.
+        roles: The permissions of the operator's roles, by the name of their user.
+    """
+
+    status: AuthStatus
+    users: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    roles: Mapping[str, frozenset[Permission]] = field(default_factory=dict)
+
+
+class Action(Enum):
+    """The requests that change users and roles. The values are the methods of etcd's Auth service."""
+
+    ADD_USER = "UserAdd"
+    DELETE_USER = "UserDelete"
+    GRANT_ROLE = "UserGrantRole"
+    REVOKE_ROLE = "UserRevokeRole"
+    ADD_ROLE = "RoleAdd"
+    DELETE_ROLE = "RoleDelete"
+    GRANT_PERMISSION = "RoleGrantPermission"
+    REVOKE_PERMISSION = "RoleRevokePermission"
+    ENABLE = "AuthEnable"
+    DISABLE = "AuthDisable"
+
+
+@dataclass(frozen=True, slots=True)
+class AuthChange:
+    """One request. `user` is the user whose access it changes, also if the request names only the role.
+
+    `ends_reads`: a client may lose read access. etcd checks that only when a watch opens, so its watches continue.
+    """
+
+    action: Action
+    user: str = ""
+    role: str = ""
+    permission: Permission | None = None
+    ends_reads: bool = False
+
+
+def role_of(user: str) -> str:
+    return ROLE_PREFIX + user
+
+
+def changes_to_enforce(
+    store: AuthStore, wanted: Mapping[str, frozenset[Permission]], owned: Collection[str]
+) -> list[AuthChange]:
+    """Return the requests that create the `wanted` users, delete the other `owned` ones, and enable authentication.
+
+    They must be sent in order. Authentication is enabled last, so that no wanted user is denied in between.
+    """
+    changes = [change for user in sorted(owned) if user not in wanted for change in _deletions(store, user)]
+    for user in sorted(wanted):
+        changes += user_changes(store, user, wanted[user])
+    if ROOT_USER not in store.users:
+        changes.append(AuthChange(Action.ADD_USER, ROOT_USER))
+    if ROOT_ROLE not in store.users.get(ROOT_USER, ()):
+        changes.append(AuthChange(Action.GRANT_ROLE, ROOT_USER, ROOT_ROLE))
+    if not store.status.enabled:
+        changes.append(AuthChange(Action.ENABLE, ends_reads=True))
+    return changes
+
+
+def changes_to_disable(store: AuthStore, owned: Collection[str]) -> list[AuthChange]:
+    """Return the requests that disable authentication and then delete the `owned` users."""
+    changes = [AuthChange(Action.DISABLE)] if store.status.enabled else []
+    return changes + [change for user in sorted(owned) for change in _deletions(store, user)]
+
+
+def user_changes(store: AuthStore, user: str, wanted: frozenset[Permission]) -> Iterator[AuthChange]:
+    """Yield the requests that give a user exactly these permissions. Grants come first, so that access has no gap."""
+    role, live = role_of(user), store.roles.get(user, frozenset())
+    if user not in store.roles:
+        yield AuthChange(Action.ADD_ROLE, user, role)
+    granted = sorted(wanted - live)
+    for permission in granted:
+        yield AuthChange(Action.GRANT_PERMISSION, user, role, permission)
+    if user not in store.users:
+        yield AuthChange(Action.ADD_USER, user)
+    roles = store.users.get(user, frozenset())
+    if role not in roles:
+        yield AuthChange(Action.GRANT_ROLE, user, role)
+    for permission in sorted(live - wanted):
+        if not any(permission.has_range_of(other) for other in granted):  # A grant replaces the type of its range.
+            is_still_readable = any(other.contains_keys_of(permission) for other in wanted)
+            ends_reads = permission.access is not Access.WRITE and not is_still_readable
+            yield AuthChange(Action.REVOKE_PERMISSION, user, role, permission, ends_reads)
+    for other_role in sorted(roles - {role}):
+        yield AuthChange(Action.REVOKE_ROLE, user, other_role, ends_reads=True)
+
+
+def _deletions(store: AuthStore, user: str) -> Iterator[AuthChange]:
+    """The role goes last, because it marks the user as the operator's."""
+    if user in store.users:
+        yield AuthChange(Action.DELETE_USER, user, ends_reads=True)
+    if user in store.roles:
+        yield AuthChange(Action.DELETE_ROLE, user, role_of(user), ends_reads=True)

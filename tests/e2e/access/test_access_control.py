@@ -1,0 +1,104 @@
+"""Access control is enabled on a running cluster, confines an API server, and survives a restore."""
+
+import asyncio
+from dataclasses import replace
+
+import grpc.aio
+import pytest
+from aetcd import rpc
+
+from devtools.s3_server import S3Server
+from e2e.access.test_binding import PROXY
+from e2e.data.test_backup import apply_backup, apply_s3_secrets, wait_backup_state
+from e2e.data.test_restore import send_request, store_of, wait_restore
+from e2e.framework.cluster import Etcd, Manifest, is_ready_pod
+from e2e.framework.hosted import LABELS, NAME, Binding, HostedApiServer
+from etcd_operator.clients.etcd.client import EtcdClient, open_channel
+from etcd_operator.core.apiserver.task import tls_identity
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
+
+WEB = {"name": "web", "permissions": [{"prefix": "/web/", "access": "ReadWrite"}]}
+TIMEOUT_SECONDS = 120
+
+
+def endpoint_for(etcd: Etcd, identity: TLSIdentity | None) -> Endpoint:
+    return replace(etcd.endpoint(etcd.pods()["a-0"]["status"]["podIP"]), tls=identity)
+
+
+def may_read(etcd: Etcd, identity: TLSIdentity | None, key: str) -> bool:
+    async def read() -> None:
+        async with EtcdClient() as client:
+            await client.get(endpoint_for(etcd, identity), key.encode())
+
+    try:
+        asyncio.run(read())
+    except EtcdError as error:
+        if error.kind != ErrorKind.AUTH:
+            raise
+        return False
+    return True
+
+
+def wait_enforced(etcd: Etcd) -> None:
+    def is_enforced(cluster: Manifest) -> bool:
+        status = cluster["status"]
+        is_current = status["observedGeneration"] == cluster["metadata"]["generation"]
+        return is_current and (status["phase"], status.get("accessControl", {}).get("phase")) == ("Ready", "Enforced")
+
+    etcd.wait(is_enforced, what="access control is enforced", timeout=TIMEOUT_SECONDS)
+
+
+async def remove_client_during_its_watch(etcd: Etcd, identity: TLSIdentity | None) -> None:
+    async with open_channel(endpoint_for(etcd, identity), grpc.aio, max_bytes=4096) as channel:
+        watch = rpc.WatchStub(channel).Watch(timeout=TIMEOUT_SECONDS)
+        await watch.write(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"/web/a")))
+        assert not (await watch.read()).canceled
+        etcd.patch({"spec": {"clients": []}})
+        with pytest.raises(grpc.aio.AioRpcError) as ended:
+            await watch.read()
+        assert ended.value.code() != grpc.StatusCode.DEADLINE_EXCEEDED
+
+
+def test_access_follows_the_spec_through_a_revocation_and_a_restore(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create(members=1, proxy={**PROXY, "replicas": 1}, clients=[WEB])
+    etcd.patch({"spec": {"accessControl": {"enabled": True}}})
+    wait_enforced(etcd)
+    web = tls_identity(etcd.secret("client-web"))
+    assert may_read(etcd, web, "/web/a")
+    assert not may_read(etcd, web, "/registry/a")
+    apply_s3_secrets(etcd, s3)
+    apply_backup(etcd, "old", store_of(etcd, s3))
+    wait_backup_state(etcd, "old", "Completed", timeout=TIMEOUT_SECONDS)
+
+    asyncio.run(remove_client_during_its_watch(etcd, web))
+    wait_enforced(etcd)
+    assert not may_read(etcd, web, "/web/a")
+
+    # The backup has the removed client, and lacks the user of this binding.
+    hosted = HostedApiServer(cluster=etcd.cluster, namespace=etcd.namespace)
+    etcd.cluster.apply(*hosted.manifests(replicas=0))
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
+    binding.apply()
+    secret = binding.wait_reason("Bound")["status"]["secretName"]
+    api_server = tls_identity(etcd.secret(secret.removeprefix("a-")))
+    send_request(etcd, "one", location={"store": store_of(etcd, s3), "name": "old"})
+    wait_restore(etcd, "Completed")
+    wait_enforced(etcd)
+    assert not may_read(etcd, web, "/web/a")
+    assert not may_read(etcd, api_server, "/web/a")
+
+    etcd.cluster.kubectl("-n", etcd.namespace, "scale", f"deployment/{NAME}", "--replicas=1")
+    etcd.cluster.wait_for(
+        lambda pods: any(map(is_ready_pod, pods.values())),
+        "pods",
+        etcd.namespace,
+        labels=LABELS,
+        what="the API server is ready",
+        timeout=TIMEOUT_SECONDS,
+    )
+    hosted.put("confined")
+    assert "--etcd-compaction-interval=0" in hosted.arguments()
+    assert "UpdatingUsers" in etcd.event_reasons()
