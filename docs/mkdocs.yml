@@ -136,6 +136,7 @@ nav:
           - reference/backups.md
           - reference/restores.md
           - reference/bindings.md
+          - reference/access-control.md
   - Design:
       - decisions/index.md
       - reference/etcd-behavior.md
@@ -152,6 +153,7 @@ nav:
           - decisions/storage.md
           - decisions/certificates.md
           - decisions/client-access.md
+          - decisions/access-control.md
           - decisions/quorum-recovery.md
           - decisions/backups.md
           - decisions/restores.md
