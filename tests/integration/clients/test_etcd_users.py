@@ -12,6 +12,7 @@ from aetcd import rpc
 from etcd_operator.clients.etcd import limits
 from etcd_operator.clients.etcd.auth import read_auth_store
 from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.clients.etcd.keyspace import StorageConfig, check_read_access, compare_keyspaces
 from etcd_operator.core.etcd.auth import Access, AuthStore, Permission, changes_to_disable, changes_to_enforce
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
@@ -106,6 +107,17 @@ async def test_reading_changes_no_revision_and_works_without_space(etcd: LocalEt
     await enforce(etcd, WEB)
     assert (await read_store(etcd)).status == (await read_store(etcd)).status
     assert (await etcd.client.status(root)).revision == 1
+
+
+async def test_checks_of_a_binding_work_with_confined_certificates(etcd: LocalEtcd) -> None:
+    await enforce(etcd, {**WEB, "new": frozenset({Permission.for_prefix("/new/", Access.READ_WRITE)})})
+    current, desired = (
+        StorageConfig(servers=(etcd.members["m0"].client_url,), tls=endpoint_of(etcd, user).tls, prefix=f"/{user}")
+        for user in ("web", "new")
+    )
+    assert not any((await check_read_access(etcd.client, desired)).values())
+    comparison = await compare_keyspaces(etcd.client, current=current, desired=desired, timeout_seconds=10)
+    assert (comparison.problem, comparison.before) == ("", comparison.target)
 
 
 async def test_only_root_may_compact(etcd: LocalEtcd) -> None:

@@ -96,7 +96,7 @@ async def compare_keyspaces(
         async with asyncio.timeout(timeout_seconds):
             _, desired_content = await hash_keyspace_with_failover(etcd, new, desired.prefix)
             endpoint, before = await hash_keyspace_with_failover(etcd, old, current.prefix)
-            is_changing = await read_revision(etcd, endpoint) != before.revision
+            is_changing = await read_revision(etcd, endpoint, current.prefix) != before.revision
         return Comparison(servers=servers, before=before, target=desired_content, has_concurrent_writes=is_changing)
     except TimeoutError:
         return Comparison(servers=servers, problem=f"reading the keys timed out after {timeout_seconds:.0f} seconds")
@@ -164,6 +164,7 @@ async def hash_keyspace_with_failover(
     raise failure
 
 
-async def read_revision(etcd: EtcdClient, endpoint: Endpoint) -> int:
-    """Return the current revision of the whole store. Raises `EtcdError`."""
-    return (await etcd.range(endpoint, b"/", b"0", limit=1)).revision
+async def read_revision(etcd: EtcdClient, endpoint: Endpoint, prefix: str) -> int:
+    """Return the current revision of the whole store. The user may be confined to `prefix`. Raises `EtcdError`."""
+    start = f"{prefix.rstrip('/')}/".encode()
+    return (await etcd.range(endpoint, start, start[:-1] + b"0", limit=1)).revision

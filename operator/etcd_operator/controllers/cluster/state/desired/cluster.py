@@ -131,7 +131,11 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     is_requested = applied_spec_json(next_spec) != applied_spec_json(desired.spec) or restart != desired.restart
     if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(desired)):
         return desired
-    if find_spec_problems(next_spec) or downgrade_problem(desired.spec.version, next_spec) or compaction_problems(observed):
+    if (
+        find_spec_problems(next_spec)
+        or downgrade_problem(desired.spec.version, next_spec)
+        or compaction_problems(observed)
+    ):
         return replace(desired, target_revision="")
     rendering = render(desired, next_spec)
     target = revision_of(rendering, restart)
