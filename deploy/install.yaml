@@ -263,8 +263,12 @@ spec:
                 type: string
               prefix:
                 default: /registry
-                description: Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster.
-                  Immutable.
+                description: 'Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
+                  cluster. Immutable.
+
+
+                  If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under
+                  this prefix.'
                 maxLength: 256
                 minLength: 2
                 pattern: ^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$
@@ -1901,6 +1905,8 @@ spec:
               access:
                 memberExposure: Internal
                 networkPolicy: Managed
+              accessControl:
+                enabled: false
               defragmentation:
                 minUnusedPercent: 45
                 minUnusedSize: 100Mi
@@ -2469,6 +2475,24 @@ spec:
                     - Disabled
                     type: string
                 type: object
+              accessControl:
+                default:
+                  enabled: false
+                description: etcd users and roles for spec.clients and for ApiServerBindings.
+                properties:
+                  enabled:
+                    default: false
+                    description: 'If true, the operator enables etcd''s authentication. Each entry of spec.clients
+                      is limited to its permissions, and each ApiServerBinding to its prefix. The Secret <cluster>-client
+                      keeps full access.
+
+
+                      It requires client TLS and etcd 3.5.33, 3.6.14, 3.7.1 or a later patch. Enabling it on a running
+                      cluster causes a rolling restart of the members and of bound API servers. Users that the operator
+                      did not create are not changed. Setting it back to false disables authentication, unless that
+                      was already enabled before.'
+                    type: boolean
+                type: object
               allowDowngradeTo:
                 description: 'Consent to downgrade to this minor version, such as "3.6". Set it together with spec.version,
                   and remove it afterward. To cancel the downgrade, set spec.version back.
@@ -2755,7 +2779,7 @@ spec:
                   and in others that opt in.
 
 
-                  Every client can read and write all keys unless you enable etcd authentication.'
+                  Every client can read and write all keys unless spec.accessControl.enabled is true.'
                 items:
                   description: An application that receives its own client certificate and the connection details
                     in a Secret.
@@ -2799,9 +2823,46 @@ spec:
                         With etcd authentication enabled, the JSON gateway accepts only such certificates. The client
                         must then log in with a user name and password.'
                       type: boolean
+                    permissions:
+                      description: 'Keys that the client may use while spec.accessControl.enabled is true. The field
+                        is then required.
+
+
+                        With an empty list, the operator creates no etcd user, and you can manage one with this
+                        name yourself. Taking away read access causes a rolling restart, which ends the client''s
+                        open watches.'
+                      items:
+                        description: Access to all keys that start with a prefix.
+                        properties:
+                          access:
+                            description: Read allows reading and watching the keys. ReadWrite also allows writing
+                              and deleting them.
+                            enum:
+                            - Read
+                            - ReadWrite
+                            type: string
+                          prefix:
+                            description: Start of the keys, such as /web/. Include the final slash, because /web
+                              also matches /webhooks. The empty prefix matches all keys. There are no wildcards.
+                            maxLength: 256
+                            type: string
+                        required:
+                        - prefix
+                        - access
+                        type: object
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - prefix
+                      x-kubernetes-list-type: map
                   required:
                   - name
                   type: object
+                  x-kubernetes-validations:
+                  - fieldPath: .permissions
+                    message: 'must be empty while omitCommonName is true: a certificate without a common name identifies
+                      no etcd user'
+                    rule: '!self.omitCommonName || !has(self.permissions) || size(self.permissions) == 0'
                 maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
@@ -4476,6 +4537,67 @@ spec:
           status:
             description: Observed state of the etcd cluster.
             properties:
+              accessControl:
+                description: State of etcd's users and roles. Omitted unless the operator manages them.
+                properties:
+                  authenticationEnabled:
+                    description: Whether authentication is enabled in etcd. Omitted if unknown.
+                    type: boolean
+                  phase:
+                    description: 'Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a rolling
+                      restart is ending older watches. Enforced: etcd matches the spec, except for refused users.
+                      Disabling: spec.accessControl.enabled was set to false. Unknown: etcd''s users cannot be read.'
+                    enum:
+                    - Pending
+                    - Revoking
+                    - Enforced
+                    - Disabling
+                    - Unknown
+                    type: string
+                  users:
+                    description: The users that the spec and the ApiServerBindings request.
+                    items:
+                      description: The etcd user of an entry of spec.clients or of an ApiServerBinding.
+                      properties:
+                        binding:
+                          description: The ApiServerBinding as namespace/name. Omitted for an entry of spec.clients.
+                          maxLength: 512
+                          type: string
+                        message:
+                          description: Why the user is refused.
+                          maxLength: 4096
+                          type: string
+                        name:
+                          description: Name of the etcd user, which is the common name of its certificate.
+                          maxLength: 512
+                          type: string
+                        secretName:
+                          description: Name of the Secret with the certificate, in the namespace of the EtcdCluster.
+                          maxLength: 512
+                          type: string
+                        state:
+                          description: 'Pending: the user or its Secret is being written. Applied: both are up to
+                            date. Refused: see message. Retained: the binding was deleted, and its API server keeps
+                            access until you delete the Secret. Unknown: etcd''s users cannot be read.'
+                          enum:
+                          - Pending
+                          - Applied
+                          - Retained
+                          - Refused
+                          - Unknown
+                          type: string
+                      required:
+                      - name
+                      - state
+                      type: object
+                    maxItems: 512
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                required:
+                - phase
+                type: object
               bootstrap:
                 description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
                   again.
@@ -5118,6 +5240,29 @@ spec:
           rule: '!has(oldSelf.status) || !has(oldSelf.status.version) || self.spec.version == oldSelf.spec.version
             || !self.spec.version.startsWith(''3.7.'') || !oldSelf.status.version.startsWith(''3.6.'') || int(oldSelf.status.version.split(''.'')[2])
             >= 11'
+        - fieldPath: .spec.accessControl.enabled
+          message: 'must be false while spec.tls.client.mode is Disabled: client certificates identify the users'
+          rule: '!self.spec.accessControl.enabled || self.spec.tls.client.mode != ''Disabled'''
+        - fieldPath: .spec.clients
+          message: must each have permissions while spec.accessControl.enabled is true. For a client whose etcd
+            user you manage yourself, set permissions to []
+          rule: '!self.spec.accessControl.enabled || !has(self.spec.clients) || self.spec.clients.all(client, has(client.permissions)
+            || client.omitCommonName)'
+        - fieldPath: .spec.version
+          message: 'must be at least 3.5.33 while spec.accessControl.enabled is true: clients can bypass permissions
+            in older 3.5 releases'
+          rule: '!self.spec.accessControl.enabled || !self.spec.version.matches(''^3[.]5[.][0-9]{1,3}$'') || int(self.spec.version.substring(4))
+            >= 33'
+        - fieldPath: .spec.version
+          message: 'must be at least 3.6.14 while spec.accessControl.enabled is true: clients can bypass permissions
+            in older 3.6 releases'
+          rule: '!self.spec.accessControl.enabled || !self.spec.version.matches(''^3[.]6[.][0-9]{1,3}$'') || int(self.spec.version.substring(4))
+            >= 14'
+        - fieldPath: .spec.version
+          message: 'must be at least 3.7.1 while spec.accessControl.enabled is true: clients can bypass permissions
+            in older 3.7 releases'
+          rule: '!self.spec.accessControl.enabled || !self.spec.version.matches(''^3[.]7[.][0-9]{1,3}$'') || int(self.spec.version.substring(4))
+            >= 1'
         - fieldPath: .spec.image.repository
           message: has the tag of another etcd version than spec.version. Set both fields to the same version
           rule: self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+') in ['', ':' + self.spec.version, ':v'
