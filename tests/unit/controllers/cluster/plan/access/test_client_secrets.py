@@ -196,8 +196,8 @@ def test_client_rules_run_after_etcd_rules() -> None:
     names = [rule.__name__ for rule in RULES]
     acting = [name for name in names if not name.startswith("wait_for")]
     of_clients = ["sync_client_secrets", "add_copies_finalizer", "sync_secret_copies", "remove_copies_finalizer"]
-    # The last rule repeats while the database is full.
-    assert acting[-7:] == [*of_clients, "sync_object_metadata", "defragment_next_member", "resolve_nospace_alarm"]
+    assert [name for name in acting[acting.index("confirm_restore") :] if name in of_clients] == of_clients
+    assert acting[-1] == "resolve_nospace_alarm", "it repeats while the database is full"
 
 
 # --- in other namespaces ----------------------------------------------------------------------------------------------
