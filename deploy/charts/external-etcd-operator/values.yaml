@@ -139,8 +139,11 @@ admissionPolicy:
   # -- Fields that users may set in the `spec` of a pod template. Their content is not checked, so adding `containers`,
   # `initContainers` or `volumes` gives users access to all Secrets in their namespace.
   podFields: [affinity, nodeSelector, tolerations, topologySpreadConstraints]
-  # -- Keys of the annotations that users may add to pods and Secrets. Other controllers can act on annotations, for
-  # example by injecting a container or copying a Secret.
+  # -- Keys of the labels that users may add to pods, claims and Secrets. Labels can select a pod for a NetworkPolicy,
+  # a Service or the injection of a container.
+  labels: []
+  # -- Keys of the annotations that users may add to pods, claims and Secrets. Other controllers can act on
+  # annotations, for example by injecting a container or copying a Secret.
   annotations: []
 
 bindings:

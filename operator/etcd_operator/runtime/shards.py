@@ -67,7 +67,7 @@ class ShardLeases:
         self._clock = clock
         self._observations: dict[str, _LeaseObservation] = {}
 
-    async def had_leader(self, shard: str) -> bool:
+    async def has_leader_cached(self, shard: str) -> bool:
         """Like `has_leader`, but reuse a read from the last `LEASE_POLL_SECONDS`."""
         last = self._observations.get(shard)
         if last is not None and self._clock() - last.read_at < LEASE_POLL_SECONDS:
@@ -227,7 +227,7 @@ class ShardGate:
     async def _take_over(self, key: Key, raw: Manifest) -> Result:
         """Take the object from its holder if that shard has no leader."""
         assignment = ShardAssignment.of(raw)
-        if await self._leases.had_leader(assignment.shard):
+        if await self._leases.has_leader_cached(assignment.shard):
             return Result(requeue_after=LEASE_POLL_SECONDS, priority=Priority.BACKGROUND)
         if assignment.state != "Revoked":
             raw = await self._write_assignment(key, raw, ShardAssignment(assignment.shard, "Revoked"))

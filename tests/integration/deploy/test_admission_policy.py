@@ -12,10 +12,11 @@ import pytest
 from devtools.helm import Helm
 from devtools.project import OPERATOR
 from etcd_operator.api.base import API_VERSION, GROUP
+from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import OWN_KINDS
-from etcd_operator.core.kube.names import INHERITED_SETTINGS, RESTORE, Manifest
+from etcd_operator.core.kube.names import ACCEPT_DATA, FORCE_CA_ROTATION, INHERITED_SETTINGS, RESTORE, Manifest
 from integration.api_server import ApiServer
 from integration.kubectl import Kubectl
 from integration.support import grant, open_kube, until
@@ -28,6 +29,7 @@ POLICY = {
     "serviceAccounts": ["backup"],
     "pullSecrets": ["registry"],
     "issuers": ["ClusterIssuer.cert-manager.io/peers"],
+    "labels": ["team"],
     "annotations": ["prometheus.io/scrape"],
 }
 OWN_RESOURCES = {"apiGroups": [GROUP], "resources": ["*"], "verbs": ["create", "patch", "delete"]}
@@ -36,6 +38,7 @@ TENANT_RULES = [
     {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a-client", "mine"], "verbs": ["get"]},
     {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "resourceNames": ["mine"], "verbs": ["update"]},
     {"apiGroups": ["apps"], "resources": ["deployments"], "resourceNames": ["mine"], "verbs": ["patch"]},
+    {**OWN_RESOURCES, "resourceNames": ["mine"], "verbs": ["restore"]},
 ]
 MINE, THEIRS = {"name": "mine"}, {"name": "theirs"}
 STORE = {"s3": {"bucket": "b", "credentialsRef": MINE}}
@@ -113,10 +116,11 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     }
     for field, value in fields.items():
         yield f"may not set spec.{field}.", with_template({"spec": {"nodeSelector": {}, field: value}})
-    injection = {"annotations": {"sidecar.istio.io/proxyImage": "shell"}}
-    yield "annotation sidecar.istio.io", with_template({"metadata": injection})
-    for section in ("common", "secrets"):
-        yield "annotation sidecar.istio.io", with_cluster_spec(objectMetadata={section: injection})
+    for field, noun in (("annotations", "annotation"), ("labels", "label")):
+        injection = {field: {"sidecar.istio.io/inject": "true"}}
+        yield f"{noun} sidecar.istio.io", with_template({"metadata": injection})
+        for section in ("common", "persistentVolumeClaims", "secrets"):
+            yield f"{noun} sidecar.istio.io", with_cluster_spec(objectMetadata={section: injection})
     for image in ("shell", "mirror/etcd-shell", "mirror/etcd/shell", "etcd:5000/shell", "shell/mirror/etcd"):
         yield f"The image {image} is not", with_image(image)
     yield "ServiceAccount admin", with_template({"spec": {"serviceAccountName": "admin"}})
@@ -134,6 +138,13 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
         yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
     yield "Secret b-client", with_cluster_spec(clients=[{"name": "web", "namespaces": ["home"]}])
     yield "Secret b-client", with_cluster_spec(access={"bindingNamespaces": ["home"]})
+    # A new cluster adopts the retained volumes of an earlier one.
+    for tls in ({"mode": "Disabled"}, PROVIDED, ISSUED):
+        yield "Secret b-client", with_tls(**tls)
+    yield "Secret b-client", with_cluster_spec(storage={"deletionPolicy": "Delete"})
+    yield "may not restore", [resource("EtcdCluster", bootstrap={"from": {"backupRef": THEIRS}})]
+    for field in ("backupRef", "scheduleRef"):
+        yield "may not restore", [resource("EtcdRestore", None, **{"from": {field: THEIRS}})]
     yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret theirs", [resource("ApiServerBinding", target={"kubeadm": {"kubeconfigRef": THEIRS}})]
@@ -145,6 +156,8 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
 
 AZURE = {"account": "abc", "container": "abc"}
 PEERS = {"name": "peers", "kind": "ClusterIssuer"}
+PROVIDED = {"mode": "Provided", "secretRef": MINE}
+ISSUED = {"mode": "Issuer", "issuerRef": PEERS}
 
 
 def allowed_objects() -> Iterator[Manifest]:
@@ -157,8 +170,10 @@ def allowed_objects() -> Iterator[Manifest]:
     yield from with_store(s3={**STORE["s3"], "caRef": MINE, "serviceAccountName": "backup"})
     yield from with_store(volume={"claimName": "mine"})
     yield from with_identity(MINE)
-    yield from with_tls(mode="Provided", secretRef=MINE)
-    yield from with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=MINE)
+    for tls in (PROVIDED, {**ISSUED, "caSecretRef": MINE}, {"mode": "Disabled"}):
+        yield merged(resource("EtcdCluster", tls={"client": tls, "peer": tls}), {"metadata": {"name": "a"}})
+    yield from with_tls(mode="Managed")
+    yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}})
     yield from with_cluster_spec(clients=[{"name": "web"}], options={"extra": {"log-level": "debug"}})
     yield resource("ApiServerBinding", target={"deployment": MINE})
 
@@ -251,6 +266,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
         assert not await tenancy.error_of(
             user, resource("EtcdCluster", None, tls={"peer": side, "client": side}, **spec)
         )
+        assert not await tenancy.error_of(user, resource("EtcdRestore", None, **{"from": {"backupRef": THEIRS}}))
         shared = {"mode": "Issuer", "issuerRef": {**PEERS, **THEIRS}}
         assert "issuers are not allowed" in await tenancy.error_of(
             user, resource("EtcdCluster", tls={"client": shared})
@@ -300,7 +316,7 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             (
                 "EtcdBackupSchedule",
                 {"clusterRef": THEIRS, "encryption": {"recipients": [RECIPIENT]}},
-                {"spec": {"suspend": True}},
+                {"metadata": {"labels": {"team": "a"}}},
                 {"spec": {"encryption": encryption}},
             )
             for encryption in (None, {"recipients": [RECIPIENT, OTHER_RECIPIENT]})
@@ -333,8 +349,35 @@ async def test_only_changes_are_checked_and_deletion_is_not_blocked(
     assert await kube.get(*location) is None
 
 
-PROVIDED = {"mode": "Provided", "secretRef": MINE}
-ISSUED = {"mode": "Issuer", "issuerRef": PEERS}
+@pytest.mark.parametrize(
+    ("kind", "change"),
+    [
+        ("EtcdCluster", {"spec": {"recovery": {"forceFrom": "b-0"}}}),
+        ("EtcdCluster", {"spec": {"storage": {"deletionPolicy": "Delete"}}}),
+        ("EtcdCluster", {"spec": {"healing": {"oldDataRetention": "0s"}}}),
+        ("EtcdCluster", {"metadata": {"annotations": {ACCEPT_DATA: "1"}}}),
+        ("EtcdCluster", {"metadata": {"annotations": {FORCE_CA_ROTATION: "1"}}}),
+        ("EtcdBackup", {"spec": {"deletionPolicy": "Delete"}}),
+        ("EtcdBackup", {"metadata": {"labels": {SCHEDULE_LABEL: "short-retention"}}}),
+        ("EtcdBackupSchedule", {"spec": {"retention": {"keepLast": 1}}}),
+        ("EtcdRestore", {"spec": {"rollback": True}}),
+        ("ApiServerBinding", {"spec": {"acceptDifferentData": True}}),
+        ("ApiServerBinding", {"spec": {"allowHostCluster": True}}),
+        ("ApiServerBinding", {"spec": {"deletionPolicy": "Revert"}}),
+    ],
+)
+async def test_change_that_can_destroy_data_requires_the_client_secret(
+    tenancy: Tenancy, tenant: Kube, kube: Kube, kind: str, change: Manifest
+) -> None:
+    manifest = resource(kind, clusterRef=None if kind == "EtcdCluster" else {"name": "b"})
+    await kube.create({**manifest, "metadata": tenancy.metadata(manifest)})
+    location = (OWN_KINDS[kind], tenancy.namespace, "b")
+    try:
+        await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}}, kind="merge")
+        with pytest.raises(Forbidden, match="Secret b-client"):
+            await tenant.patch(*location, change, kind="merge")
+    finally:
+        await kube.delete(*location)
 
 
 @pytest.mark.parametrize("side", ["client", "peer"])

@@ -164,6 +164,8 @@ def test_optional_cluster_role_grants_no_access_to_workloads() -> None:
     [
         ({"watchNamespace": ["a"]}, "watchNamespace"),
         ({"image": {"repository": "operator:1"}}, "repository"),
+        ({"bindings": {"etcdNetworks": ["10.0.0.0/33"]}}, "etcdNetworks"),
+        ({"bindings": {"kubeconfigNetworks": ["300.0.0.0/8"]}}, "kubeconfigNetworks"),
         ({"rollout": {"maxConcurrent": 0}}, "maxConcurrent"),
         ({"shards": [SHARDS[0], SHARDS[0]]}, "unique name"),
         ({"shards": [{**SHARDS[0], "name": "default"}]}, "other than default"),

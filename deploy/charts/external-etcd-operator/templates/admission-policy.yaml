@@ -72,10 +72,6 @@ spec:
       {{ include $changed (list "spec" "encryption") }}
       + {{ include $changed (list "spec" "decryption") }}
       + {{ include $changed (list "cluster" "bootstrap") }}.map(bootstrap, bootstrap.?decryption.orValue({}))
-  # Whoever changes or removes the recipients decides who can read new backups and safety snapshots.
-  - name: changesRecipients
-    expression: >-
-      ['encryption', 'decryption'].exists(field, variables.spec[?field] != variables.oldSpec[?field])
   - name: tls
     expression: >-
       {{ include $changed (list "cluster" "tls.peer") }}
@@ -89,13 +85,19 @@ spec:
       variables.templates.map(template, template.?spec.orValue({}).filter(field,
       !(field in {{ concat $policy.podFields (list "imagePullSecrets" "serviceAccountName") | toJson }})))
       .filter(fields, size(fields) > 0)
-  - name: annotations
+  - name: metadata
     expression: >-
-      (variables.templates.map(template, template.?metadata.orValue({}))
+      variables.templates.map(template, template.?metadata.orValue({}))
       + {{ include $changed (list "cluster" "objectMetadata.common") }}
-      + {{ include $changed (list "cluster" "objectMetadata.secrets") }})
-      .map(metadata, metadata.?annotations.orValue({}).filter(key, !(key in {{ toJson $policy.annotations }})))
+      + {{ include $changed (list "cluster" "objectMetadata.persistentVolumeClaims") }}
+      + {{ include $changed (list "cluster" "objectMetadata.secrets") }}
+  {{- range $field := list "labels" "annotations" }}
+  - name: {{ $field }}
+    expression: >-
+      variables.metadata
+      .map(metadata, metadata.?{{ $field }}.orValue({}).filter(key, !(key in {{ get $policy $field | toJson }})))
       .filter(keys, size(keys) > 0)
+  {{- end }}
   - name: images
     expression: >-
       ({{ include $changed (list "cluster" "image.repository") }}
@@ -117,18 +119,34 @@ spec:
     expression: >-
       variables.kind == 'EtcdCluster' ? dyn(object).metadata.name
       : variables.spec.?newCluster.or(variables.spec.?clusterRef).value().name
-  # Whoever chooses the CA can sign a certificate for root, or for a member, which receives all data.
-  - name: changesCA
+  # Whoever chooses the CA can sign a certificate for root, or for a member, which receives all data. This also applies
+  # to a new cluster, because it adopts the retained volumes of an earlier cluster with the same name.
+  - name: choosesCA
     expression: >-
-      variables.kind == 'EtcdCluster' && oldObject != null && ['client', 'peer'].exists(side,
-      ['mode', 'secretRef', 'issuerRef', 'caSecretRef'].exists(field,
-      variables.spec.?tls[?side][?field] != variables.oldSpec.?tls[?side][?field]))
-  # Whether the request can send the cluster's data or credentials somewhere, or replace its data.
+      ['client', 'peer'].exists(side,
+      variables.cluster.?tls[?side].?mode.orValue('Managed') != variables.oldCluster.?tls[?side].?mode.orValue('Managed')
+      || ['secretRef', 'issuerRef', 'caSecretRef'].exists(field,
+      variables.cluster.?tls[?side][?field] != variables.oldCluster.?tls[?side][?field]))
+  - name: discardsData
+    expression: >-
+      size({{ include $changed (list "cluster" "recovery.forceFrom") }}) > 0
+      || {{ include $changed (list "cluster" "storage.deletionPolicy") }}.exists(policy, policy != 'Retain')
+      || {{ include $changed (list "cluster" "healing.oldDataRetention") }}.exists(period, !(period in ['168h', 'Forever']))
+  # The keys of the object's own labels and annotations that the request sets or changes.
+  - name: changedKeys
+    expression: >-
+      {{- range $field := list "labels" "annotations" }}
+      dyn(object).metadata.?{{ $field }}.orValue({}).filter(key, key.startsWith('externaletcd.io/')
+      && (oldObject == null || dyn(object).metadata.?{{ $field }}[?key] != dyn(oldObject).metadata.?{{ $field }}[?key])) +
+      {{- end }}
+      []
+  # Whether the request can send the cluster's data or credentials somewhere, or replace or delete its data.
   - name: usesCluster
     expression: >-
-      variables.kind != 'EtcdCluster' && has(variables.spec.clusterRef) && (oldObject == null || size(variables.stores) > 0)
-      || has(variables.spec.clusterRef) && variables.changesRecipients
-      || variables.changesCA
+      has(variables.spec.clusterRef) && (variables.spec != variables.oldSpec || size(variables.changedKeys) > 0)
+      || variables.choosesCA
+      || variables.discardsData
+      || variables.changedKeys.exists(key, key in ['externaletcd.io/accept-data', 'externaletcd.io/force-ca-rotation'])
       || {{ include $changed (list "cluster" "clients") }}
       .exists(clients, clients.exists(client, size(client.?namespaces.orValue([])) > 0))
       || {{ include $changed (list "cluster" "access.bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
@@ -154,22 +172,25 @@ spec:
       variables.tls.map(tls, has(tls.issuerRef), string(tls.issuerRef.?kind.orValue('Issuer')) + '.'
       + string(tls.issuerRef.?group.orValue('cert-manager.io')) + '/' + string(tls.issuerRef.name))
       .filter(issuer, !(issuer in {{ toJson $policy.issuers }}))
-  - name: requests
+  - name: sources
     expression: >-
-      ['externaletcd.io/restore', 'externaletcd.io/inherited-settings'].filter(key,
-      dyn(object).metadata.?annotations[?key].hasValue()
-      && (oldObject == null || dyn(object).metadata.?annotations[?key] != dyn(oldObject).metadata.?annotations[?key]))
+      {{ include $changed (list "spec" "from") }}
+      + {{ include $changed (list "cluster" "bootstrap.from") }}
+  - name: requests
+    expression: variables.changedKeys.filter(key, key in ['externaletcd.io/restore', 'externaletcd.io/inherited-settings'])
   validations:
   - expression: size(variables.podFields) == 0
     messageExpression: >-
       'A podTemplate may not set spec.' + string(variables.podFields[0][0])
       + '. Remove it, or ask an administrator to add it to admissionPolicy.podFields.'
     reason: Forbidden
-  - expression: size(variables.annotations) == 0
+  {{- range $field := list "labels" "annotations" }}
+  - expression: size(variables.{{ $field }}) == 0
     messageExpression: >-
-      'Pods and Secrets may not have the annotation ' + string(variables.annotations[0][0])
-      + '. Remove it, or ask an administrator to add it to admissionPolicy.annotations.'
+      'Pods, claims and Secrets may not have the {{ trimSuffix "s" $field }} ' + string(variables.{{ $field }}[0][0])
+      + '. Remove it, or ask an administrator to add it to admissionPolicy.{{ $field }}.'
     reason: Forbidden
+  {{- end }}
   - expression: size(variables.images) == 0
     messageExpression: >-
       'The image ' + string(variables.images[0])
@@ -188,6 +209,14 @@ spec:
       'The pull secret ' + string(variables.pullSecrets[0][0].name) + ' requires permission to get all Secrets in the'
       + ' namespace. Remove it, or ask an administrator to add it to admissionPolicy.pullSecrets.'
     reason: Forbidden
+  - expression: >-
+      size(variables.issuers) == 0 || variables.issuers.all(issuer, issuer.startsWith('Issuer.cert-manager.io/'))
+      && authorizer.group('cert-manager.io').resource('certificaterequests').namespace(request.namespace)
+      .check('create').allowed()
+    messageExpression: >-
+      'These issuers are not allowed: ' + variables.issuers.join(', ') + '. Use an Issuer in a namespace in which you may'
+      + ' create CertificateRequests, or ask an administrator to add them to admissionPolicy.issuers.'
+    reason: Forbidden
   # A valid object has fewer references. This keeps any others from going unchecked.
   - expression: size(variables.secrets) <= {{ $maxSecrets }}
     message: One request may add at most {{ $maxSecrets }} references to Secrets. Remove some of them.
@@ -201,14 +230,6 @@ spec:
     reason: Forbidden
   {{- end }}
   - expression: >-
-      size(variables.issuers) == 0 || variables.issuers.all(issuer, issuer.startsWith('Issuer.cert-manager.io/'))
-      && authorizer.group('cert-manager.io').resource('certificaterequests').namespace(request.namespace)
-      .check('create').allowed()
-    messageExpression: >-
-      'These issuers are not allowed: ' + variables.issuers.join(', ') + '. Use an Issuer in a namespace in which you may'
-      + ' create CertificateRequests, or ask an administrator to add them to admissionPolicy.issuers.'
-    reason: Forbidden
-  - expression: >-
       variables.stores.all(store, !has(store.volume) || authorizer.group('').resource('persistentvolumeclaims')
       .namespace(request.namespace).name(store.volume.claimName).check('update').allowed())
     message: The store is a PersistentVolumeClaim that you may not update. Ask for that permission, or use another store.
@@ -218,6 +239,18 @@ spec:
       variables.targets.all(target, !has(target.{{ $field }}) || authorizer.group('apps').resource('{{ $resource }}')
       .namespace(request.namespace).name(target.{{ $field }}.name).check('patch').allowed())
     message: The target is a {{ title $field }} that you may not patch. Ask for that permission.
+    reason: Forbidden
+  {{- end }}
+  # A backup can have the data of any cluster in the namespace, and a policy cannot look up which one.
+  {{- range $field, $resource := dict "backupRef" "etcdbackups" "scheduleRef" "etcdbackupschedules" }}
+  - expression: >-
+      variables.sources.all(source, !has(source.{{ $field }})
+      || authorizer.group('externaletcd.io').resource('{{ $resource }}').namespace(request.namespace)
+      .name(source.{{ $field }}.name).check('restore').allowed()
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed())
+    message: >-
+      The {{ $field }} names an object that you may not restore. Ask for the verb restore on it in {{ $resource }}, or
+      for permission to get all Secrets in the namespace.
     reason: Forbidden
   {{- end }}
   # The only setting in spec.options.extra that names files.

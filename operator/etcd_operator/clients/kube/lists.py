@@ -75,7 +75,8 @@ class BoundedList(Generic[T]):
     def omit(self, namespace: str) -> None:
         """Drop the items of a namespace, and ignore its later ones."""
         if namespace not in self.omitted_namespaces:
-            log.warning("list.namespace_omitted", resource=self._plural, omitted=namespace)
+            # Not a warning, because a tenant could fill the log through the lists of other tenants' reconciles.
+            log.debug("list.namespace_omitted", resource=self._plural, omitted=namespace)
         self.omitted_namespaces.add(namespace)
         self._items.pop(namespace, None)
         self._total_bytes -= self._bytes.pop(namespace, 0)

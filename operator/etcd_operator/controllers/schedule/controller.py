@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import structlog
 
+from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule, EtcdBackupScheduleStatus
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
@@ -25,6 +26,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, requ
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
+from etcd_operator.core.helper.settings import helper_problems
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem, sentences
@@ -164,4 +166,6 @@ def _validated_timetable(schedule: EtcdBackupSchedule) -> Timetable:
     spec = schedule.spec
     if spec.encryption and (message := describe_invalid_recipient(spec.encryption.recipients)):
         raise InvalidScheduleError(message)
+    if problems := helper_problems(HelperSpec(resources=spec.resources, pod_template=spec.pod_template), "spec"):
+        raise InvalidScheduleError(sentences(*problems))
     return Timetable(spec.schedule, spec.time_zone)

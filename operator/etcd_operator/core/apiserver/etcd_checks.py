@@ -30,7 +30,10 @@ def check_data(comparison: Comparison, *, is_stopped: bool, how_to_stop: str) ->
     state = f"The API server uses another etcd or prefix ({comparison.servers})."
     current, target = comparison.before, comparison.target
     if current is None or target is None:
-        message = f"{state} Cannot compare the data ({comparison.problem}). {ACCEPT_DATA_HINT}"
+        message = (
+            f"{state} Cannot compare the data ({comparison.problem}). Resolve that cause, and the operator compares"
+            f" again. {ACCEPT_DATA_HINT}"
+        )
         return Problem(reason=Reason.COMPARISON_FAILED, message=message)
     if current.digest != target.digest:
         reason = Reason.DIFFERENT_DATA

@@ -242,7 +242,8 @@ def load_key(pem: bytes) -> SigningKey:
         is_supported = block[1] in (b"RSA PRIVATE KEY", b"EC PRIVATE KEY") or (
             block[1] == b"PRIVATE KEY" and _SUPPORTED_PKCS8_KEY.match(base64.b64decode(block[2]))
         )
-        # OpenSSL's validation tests both primes, which takes up to a second. `_is_valid_rsa_key` replaces it.
+        # OpenSSL's validation tests both primes, which lets a tenant block the event loop for up to a second.
+        # `_is_valid_rsa_key` makes the arithmetic checks instead. Go's crypto/rsa does not test the primes either.
         key = (
             serialization.load_pem_private_key(block[0], password=None, unsafe_skip_rsa_key_validation=True)
             if is_supported

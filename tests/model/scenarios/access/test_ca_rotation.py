@@ -12,7 +12,7 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.status.events import events_for_status_change
 from etcd_operator.core.etcd.model import TLSIdentity
-from etcd_operator.core.kube.names import FORCE_CA_ROTATION
+from etcd_operator.core.kube.names import FORCE_CA_ROTATION, object_labels
 from etcd_operator.core.pki.inspection import split_bundle
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.etcd import Process
@@ -165,6 +165,25 @@ def test_cluster_keeps_its_ca_and_heals_while_a_managed_ca_is_refused(world: Wor
     assert (status.quorum, ca_certificate(world, "client")) == ("3/3", before)
     assert world.has_condition_reason("InvalidCA")
     assert "The operator created this CA for another" in str(status.message)
+
+
+@pytest.mark.parametrize("side", ["peer", "client"])
+def test_new_cluster_does_not_adopt_a_copy_of_another_clusters_ca(side: str) -> None:
+    world, name = World(), f"a-{side}-ca"
+    foreign = generate_ca(f"b {side} CA", world.now, namespace="ns")
+    pair = {"tls.crt": foreign.cert_pem, "tls.key": foreign.key_pem}
+    metadata = {"name": name, "namespace": "ns", "labels": object_labels("a")}
+    data = {key: base64.b64encode(value).decode() for key, value in pair.items()}
+    world.store.create({"kind": "Secret", "metadata": metadata, "data": data})
+    world.apply(EtcdClusterSpec(members=1))
+    world.reconcile()
+    assert world.has_condition_reason("CopiedData")
+    assert world.store.get("StatefulSet", "a") is None
+
+    world.delete("Secret", name)
+    world.settle()
+    assert ca_certificate(world, side) != foreign.cert_pem
+    world.close()
 
 
 def test_binding_that_is_not_allowed_does_not_delay_rotation(world: World) -> None:

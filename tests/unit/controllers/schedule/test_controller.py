@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.api.limits import POD_TEMPLATE_LIMIT
 from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.controllers.schedule import controller
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
@@ -272,6 +273,11 @@ def test_repeated_failures_escalate_to_overdue(world: World) -> None:
             "Time zone 'Europe/Bonn' is unknown. Set spec.timeZone to an IANA name such as Europe/Berlin.",
         ),
         ({"schedule": "0 0 31 2 *"}, "Schedule '0 0 31 2 *' is invalid: Bad day-of-month. Correct spec.schedule."),
+        (
+            {"podTemplate": {"spec": {"hostNetwork": True}}},
+            "The field spec.podTemplate.spec.hostNetwork is managed by the operator. Remove it.",
+        ),
+        ({"podTemplate": {"spec": {"tolerations": [{}] * 3000}}}, POD_TEMPLATE_LIMIT.describe("spec.podTemplate")),
     ],
 )
 def test_invalid_schedule_is_reported_and_creates_no_backup(world: World, spec: Manifest, expected: str) -> None:
@@ -279,6 +285,7 @@ def test_invalid_schedule_is_reported_and_creates_no_backup(world: World, spec: 
     assert world.reconcile(NOW).requeue_after is None
     assert world.backups() == []
     assert world.get_condition("Degraded")["message"] == f"No backups are scheduled. {expected}"
+    assert world.get_condition("Ready")["status"] == "False"
     assert world.too_old_gauge() == 1
 
 

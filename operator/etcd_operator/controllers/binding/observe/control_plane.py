@@ -172,7 +172,7 @@ def _cause(error: KubeError) -> str:
         return f"The request failed ({error})."
     return (
         "Check that the server is running, that its certificate matches certificate-authority-data, and that the"
-        " operator's setting KUBECONFIG_NETWORKS allows its address. The operator's log has the error."
+        " operator's chart value bindings.kubeconfigNetworks allows its address. The operator's log has the error."
     )
 
 

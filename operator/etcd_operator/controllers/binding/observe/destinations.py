@@ -73,7 +73,7 @@ class Destinations:
             except _RefusedError:
                 result.refused[server] = (
                     f"{server} is not a pod or Service of namespace {namespace}, an EtcdCluster that allows this"
-                    " namespace, or an address in the operator's setting ETCD_NETWORKS"
+                    " namespace, or an address in the operator's chart value bindings.etcdNetworks"
                 )
             else:
                 if address:

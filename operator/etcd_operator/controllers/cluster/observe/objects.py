@@ -36,6 +36,7 @@ from etcd_operator.controllers.cluster.state.observation import Node, Objects, O
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, belongs_to_cluster, derived_names, member_ordinal
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
 from etcd_operator.controllers.cluster.state.records.members import read_member_records
+from etcd_operator.controllers.cluster.state.trust import contains_foreign_ca
 from etcd_operator.core.kube.names import CLUSTER_LABEL, MAX_MEMBERS, Manifest, Names
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Workload
 from etcd_operator.core.kube.warning_events import WarningEvent
@@ -262,7 +263,9 @@ def _known_cas(names: Names, objects: Objects, known: Mapping[str, Secret], now:
     valid = {
         name: secret
         for side, name in sides.items()
-        if (secret := objects.secrets.get(name)) is not None and parse_stored_ca(side, secret.data)
+        if (secret := objects.secrets.get(name)) is not None
+        and (ca := parse_stored_ca(side, secret.data))
+        and not contains_foreign_ca(names, ca)
     }
     rotated = {
         name: secret for name, secret in valid.items() if name in known and is_successor(known[name].data, secret.data)

@@ -207,7 +207,7 @@ def _certificate_problem(
     """Return why the certificate is not the requested one. An issuer is free to change any part of a request."""
     if problem := key_pair_problem(leaf.cert_pem, leaf.key_pem, ca_pem):
         return f"It is invalid: {problem}."
-    if is_foreign_managed_ca(observed, request.side, ca_pem):
+    if is_foreign_managed_ca(observed.names, request.side, ca_pem):
         return "The operator created its CA for another EtcdCluster or purpose. Give the issuer its own CA."
     if has_expired(ca_pem, observed.at):
         return f"Its CA expired at {inspect(ca_pem).not_after:%Y-%m-%d %H:%M} UTC. Renew the issuer's CA."

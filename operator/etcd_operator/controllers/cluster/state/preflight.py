@@ -12,10 +12,13 @@ from pydantic import ValidationError
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import decode_record
+from etcd_operator.controllers.cluster.resources.secrets import ca_secret_name, tls_sides
+from etcd_operator.controllers.cluster.state.ca import parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, is_copy, member_ordinal
 from etcd_operator.controllers.cluster.state.records.cluster import find_cluster_record, record_objects
 from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_REMOVED, unreadable_keys
+from etcd_operator.controllers.cluster.state.trust import contains_foreign_ca, trusted_bundle
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, KubeObject
 from etcd_operator.core.problem import Problem
@@ -40,7 +43,12 @@ class Blocker(Problem):
 
 def find_blocker(observed: Observation, desired: DesiredCluster) -> Blocker | None:
     """The most severe problem, or `None` if the cluster can be reconciled."""
-    blockers = (*_unreadable_records(observed, desired), *_copied_records(observed), *_conflicts(observed, desired))
+    blockers = (
+        *_unreadable_records(observed, desired),
+        *_copied_records(observed),
+        *_copied_cas(observed, desired),
+        *_conflicts(observed, desired),
+    )
     return max(blockers, key=lambda blocker: blocker.scope, default=None)
 
 
@@ -170,6 +178,19 @@ def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> 
     if not recorded.endswith(f"/{names.domain}"):
         message += " If this is not a copy, correct the operator's CLUSTER_DOMAIN setting."
     return Blocker(reason=Reason.COPIED_DATA, message=message, scope=scope)
+
+
+def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
+    """CA Secrets with the CA of another cluster. If the members already trust a CA, the TLS rules keep that one."""
+    for side in tls_sides(desired):
+        name = ca_secret_name(desired, side)
+        ca = parse_stored_ca(side, observed.objects.secret_data(name))
+        if ca and contains_foreign_ca(observed.names, ca) and not trusted_bundle(observed, desired, side):
+            message = (
+                f"Secret {name} contains a CA that the operator created for another EtcdCluster or purpose. A shared "
+                "CA grants access to all that trust it. Delete the Secret, and the operator creates a new CA."
+            )
+            yield Blocker(reason=Reason.COPIED_DATA, message=message, scope=Scope.EVERYTHING)
 
 
 def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:

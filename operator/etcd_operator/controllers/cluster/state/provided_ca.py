@@ -60,7 +60,7 @@ def _problem(observed: Observation, side: Side) -> str | None:
         info = inspect(data["tls.crt"])
     except PKIError as error:
         return f"The value of tls.crt is invalid: {error}. Set it to the CA certificate."
-    if is_foreign_managed_ca(observed, side, data["tls.crt"]):
+    if is_foreign_managed_ca(observed.names, side, data["tls.crt"]):
         return f"The operator created this CA for another EtcdCluster or purpose. {_SHARED_CA_ADVICE}"
     if problem := ca_key_pair_problem(data["tls.crt"], data["tls.key"]):
         field = "tls.key" if info.is_ca else "tls.crt"

@@ -6,6 +6,7 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.kube.names import Names
 from etcd_operator.core.pki.cache import cache_by_size
 from etcd_operator.core.pki.inspection import PKIError, inspect, key_matches, signed_by, split_bundle
 
@@ -23,14 +24,20 @@ def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> St
     return ca if is_in_bundle(next_cert, trusted) else None
 
 
-def is_foreign_managed_ca(observed: Observation, side: Side, certificate: bytes) -> bool:
+def is_foreign_managed_ca(names: Names, side: Side, certificate: bytes) -> bool:
     """Whether the operator created this CA for another cluster or for the other side. Raises `PKIError`.
 
     The subject identifies the CA in any copy. No other object is read, so tenants cannot detect or block each other.
     """
-    info, names = inspect(certificate), observed.names
+    info = inspect(certificate)
     is_own = (info.managed_namespace, info.common_name) == (names.namespace, ca_common_name(names, side))
     return bool(info.managed_namespace) and not is_own
+
+
+def contains_foreign_ca(names: Names, ca: StoredCA) -> bool:
+    """Whether a CA Secret would make the members trust a CA that the operator created for another purpose."""
+    certificates = bundle_certificates(ca.trust_bundle)
+    return any(is_foreign_managed_ca(names, ca.side, certificate) for certificate in certificates)
 
 
 def earliest_time(observed: Observation) -> datetime:

@@ -142,19 +142,10 @@ def rotation_blocker(state: ClusterState) -> str | None:
 
 def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
     """Return what the next phase is waiting for, or `None` if it may begin."""
-    if message := rotation_blocker(state):
+    if message := _member_blocker(state, rotating_ca):
         return message
-    has_issuer = isinstance(rotating_ca.signer, IssuerCA)
-    if (has_issuer or rotating_ca.phase is not Phase.DROP) and not _is_issued(state, rotating_ca):
-        return "The Secrets are being updated."
     if rotating_ca.phase is Phase.DROP:
         return None
-    updated_members = [member for member in state.membership.members if _has_reached_phase(state, rotating_ca, member)]
-    members = state.membership.members
-    if len(updated_members) < len(members):
-        action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "present a certificate from the new CA"
-        pending_names = ", ".join(member.name for member in members if member not in updated_members)
-        return f"{len(updated_members)} of {len(members)} members {action}. Waiting for {pending_names}."
     if _waits_for_bindings(state):
         return _describe_outdated_bindings(state, rotating_ca)
     deadline = _client_deadline(state, rotating_ca.side)
@@ -164,6 +155,24 @@ def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None
             f"Clients have until {deadline:%H:%M:%S} UTC to reload Secret {name} (spec.tls.client.rotationGracePeriod)."
         )
     return None
+
+
+def _member_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
+    """Return why the members and their Secrets have not reached the current phase, or `None` if they have."""
+    if message := rotation_blocker(state):
+        return message
+    has_issuer = isinstance(rotating_ca.signer, IssuerCA)
+    if (has_issuer or rotating_ca.phase is not Phase.DROP) and not _is_issued(state, rotating_ca):
+        return "The Secrets are being updated."
+    if rotating_ca.phase is Phase.DROP:
+        return None
+    members = state.membership.members
+    updated_members = [member for member in members if _has_reached_phase(state, rotating_ca, member)]
+    if len(updated_members) == len(members):
+        return None
+    action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "present a certificate from the new CA"
+    pending_names = ", ".join(member.name for member in members if member not in updated_members)
+    return f"{len(updated_members)} of {len(members)} members {action}. Waiting for {pending_names}."
 
 
 def client_rotation_status(state: ClusterState) -> ClientCARotation | None:
@@ -183,7 +192,7 @@ def client_rotation_status(state: ClusterState) -> ClientCARotation | None:
 def describe_stalled_rotation(state: ClusterState) -> str | None:
     """Report the bindings that have not loaded the client Secret within `spec.tls.client.bindingTimeout`."""
     observed, ca, rotation = state.observed, state.rotating_ca, client_rotation_status(state)
-    if ca is None or rotation is None or not _waits_for_bindings(state) or not _is_issued(state, ca):
+    if ca is None or rotation is None or not _waits_for_bindings(state) or _member_blocker(state, ca):
         return None
     ca_secret = observed.objects.secrets.get(state.desired.names.client_ca)
     phase_started_at = timestamp_or(annotations_of(ca_secret).get(n.ISSUED_AT), observed.at)
@@ -209,7 +218,10 @@ def _describe_outdated_bindings(state: ClusterState, rotating_ca: StoredCA) -> s
     if len(bindings) > MAX_REPORTED_BINDINGS:
         names += f" and {len(bindings) - MAX_REPORTED_BINDINGS} more"
     action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "load a certificate from the new CA"
-    return f"Waiting for the API servers of ApiServerBinding {names} to {action}."
+    message = f"Waiting for the API servers of ApiServerBinding {names} to {action}."
+    if "/*" in names:
+        message += " A * stands for all bindings of a namespace, which together are too large to read."
+    return message
 
 
 def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:

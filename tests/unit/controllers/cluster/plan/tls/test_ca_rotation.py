@@ -17,7 +17,11 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     Outcome,
     Plan,
 )
-from etcd_operator.controllers.cluster.plan.tls.ca_rotation import ROTATION_ORDER, ca_rotation_reason
+from etcd_operator.controllers.cluster.plan.tls.ca_rotation import (
+    ROTATION_ORDER,
+    ca_rotation_reason,
+    describe_stalled_rotation,
+)
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
@@ -312,6 +316,12 @@ def test_client_ca_rotation_waits_for_bound_api_servers() -> None:
     assert "ApiServerBinding tenant/hosted" in held_up.waiting
     peers = with_handshakes(replace(after_trust_phase("peer"), at=NOW), "peer", "peer")
     assert plan_for(replace(peers, outdated_bindings=("tenant/hosted",))).steps
+
+
+def test_bindings_are_reported_as_the_cause_only_after_the_members_have_restarted() -> None:
+    late = replace(after_trust_phase("client"), at=NOW + timedelta(hours=1), outdated_bindings=("tenant/hosted",))
+    assert describe_stalled_rotation(make_state(with_handshakes(late, "client", "client")))
+    assert describe_stalled_rotation(make_state(with_handshakes(late, "client", "client", members=2))) is None
 
 
 def test_message_names_a_limited_number_of_bindings() -> None:
