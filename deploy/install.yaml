@@ -1785,8 +1785,8 @@ spec:
                 type: integer
               phase:
                 description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has a
-                  problem, or a backup is overdue. Suspended: spec.suspend is true. Invalid: spec.schedule, spec.timeZone
-                  or spec.encryption must be corrected.'
+                  problem, or a backup is overdue. Suspended: spec.suspend is true, or the cluster is hibernated.
+                  Invalid: spec.schedule, spec.timeZone or spec.encryption must be corrected.'
                 enum:
                 - Active
                 - Degraded
@@ -1913,6 +1913,7 @@ spec:
               healing:
                 oldDataRetention: 168h
                 replaceAfter: 5m
+              hibernation: Disabled
               image:
                 pullPolicy: IfNotPresent
                 repository: gcr.io/etcd-development/etcd
@@ -3067,6 +3068,21 @@ spec:
                         type: object
                     type: object
                 type: object
+              hibernation:
+                default: Disabled
+                description: 'Enabled stops all pods and keeps the volumes. Disabled resumes the cluster with the
+                  same cluster ID and data.
+
+
+                  Enabled is refused while bound API servers use the cluster, and waits for running backups and
+                  for unhealthy members. Forced skips these checks. Both wait for an operation in progress, such
+                  as a restore or a rolling restart. While the cluster is hibernated, certificates are renewed,
+                  and changes to the members wait until it resumes.'
+                enum:
+                - Disabled
+                - Enabled
+                - Forced
+                type: string
               image:
                 default:
                   pullPolicy: IfNotPresent
@@ -3130,8 +3146,8 @@ spec:
                   rule: self < 1 || self > 7 || self % 2 == 1
                 - message: 'must be 1, 3, 5 or 7: more than 7 members slow down writes'
                   rule: self <= 7
-                - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, delete the EtcdCluster
-                    while spec.storage.deletionPolicy is Retain, and recreate it later'
+                - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation to
+                    Enabled'
                   rule: self >= 1
               objectMetadata:
                 description: Labels and annotations for generated objects, such as PersistentVolumeClaims, Services
@@ -5003,7 +5019,8 @@ spec:
                   Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec.
                   Scaling: members are being added, removed or replaced. Updating: another change is being applied.
                   Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients
-                  can write, but there is a problem. Blocked: the operator cannot apply the spec. Paused: spec.paused
+                  can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated,
+                  Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused
                   is true. QuorumLost: too few members are running to accept writes. Unavailable: clients cannot
                   write for another reason. Unknown: the operator cannot confirm a quorum.'
                 enum:
@@ -5016,6 +5033,9 @@ spec:
                 - Degraded
                 - Blocked
                 - Paused
+                - Hibernating
+                - Hibernated
+                - Resuming
                 - QuorumLost
                 - Unavailable
                 - Unknown
@@ -5169,6 +5189,11 @@ spec:
                 maxItems: 4096
                 type: array
                 x-kubernetes-list-type: atomic
+              resumedAt:
+                description: Time when the most recent hibernation ended. Omitted while the cluster is hibernated.
+                format: date-time
+                maxLength: 64
+                type: string
               selector:
                 description: Label selector of the members' pods, for the scale subresource.
                 maxLength: 512
@@ -5222,6 +5247,9 @@ spec:
           message: 'must be 3, 5 or 7 while spec.storage.medium is Memory: a single member would lose all data when
             its pod is deleted'
           rule: self.spec.storage.medium != 'Memory' || self.spec.members >= 3
+        - fieldPath: .spec.hibernation
+          message: 'must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods stop'
+          rule: self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'
         - fieldPath: .spec.version
           message: cannot skip a minor version. Set a 3.6 version first, and wait until all members run it
           rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || !(oldSelf.spec.version.startsWith(''3.5.'')

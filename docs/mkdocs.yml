@@ -77,6 +77,7 @@ nav:
           - how-to/defragment.md
           - how-to/free-space.md
           - how-to/pause.md
+          - how-to/hibernate.md
           - how-to/delete-cluster.md
       - Access and security:
           - how-to/use-etcdctl.md
@@ -151,6 +152,7 @@ nav:
           - decisions/maintenance.md
           - decisions/rolling-restarts.md
           - decisions/storage.md
+          - decisions/hibernation.md
           - decisions/certificates.md
           - decisions/client-access.md
           - decisions/access-control.md

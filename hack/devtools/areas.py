@@ -20,7 +20,7 @@ KEYWORDS = {
     "recovery": ("recovery", "commit"),
     "restore": ("restore", "restorable", "relay", "stage", "drill", "revision_bump"),
     "runtime": ("runtime", "kube", "main"),
-    "storage": ("storage", "claims", "memory", "ownership"),
+    "storage": ("storage", "claims", "memory", "ownership", "hibernation"),
     "tls": ("tls", "pki", "certificate", "certificates", "ca", "handshake"),
     "tooling": ("localcluster", "hack", "devtools", "demo", "e2e_framework"),
     "upgrade": ("upgrade", "downgrade", "restart", "rollout", "admission"),

@@ -336,9 +336,31 @@ def pause(
 
     The members keep running. Failed members are not replaced, and certificates are not renewed.
     """
-    from kubectl_etcd.commands.maintenance import set_paused
+    from kubectl_etcd.commands.maintenance import pause_cluster
 
-    set_paused(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output), paused=True)
+    pause_cluster(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output))
+
+
+@command
+def hibernate(
+    ctx: Context,
+    name: Name,
+    force: Annotated[
+        bool, Option("--force", help="Hibernate despite bound API servers, running backups and unhealthy members.")
+    ] = False,
+    yes: Yes = False,
+    wait: Wait = False,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Stop all pods of a cluster and keep its volumes.
+
+    An operation in progress, such as a restore, finishes first. Use resume to start the cluster again.
+    """
+    from kubectl_etcd.commands.maintenance import hibernate_cluster
+
+    hibernate_cluster(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output, yes), force=force)
 
 
 @command
@@ -350,13 +372,13 @@ def resume(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Let the operator change a paused cluster again.
+    """Start a hibernated cluster, and let the operator change a paused cluster again.
 
     With --wait, the command ends when the cluster is ready.
     """
-    from kubectl_etcd.commands.maintenance import set_paused
+    from kubectl_etcd.commands.maintenance import resume_cluster
 
-    set_paused(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output), paused=False)
+    resume_cluster(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output))
 
 
 @command

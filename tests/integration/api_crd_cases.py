@@ -59,6 +59,11 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.members",
         "must be 3, 5 or 7 while spec.storage.medium is Memory",
     ),
+    "hibernation in memory": (
+        {"hibernation": "Forced", "storage": {"medium": "Memory"}},
+        "spec.hibernation",
+        "must be Disabled while spec.storage.medium is Memory",
+    ),
     "another medium": ({"storage": {"medium": "Tape"}}, "spec.storage.medium", "Unsupported value"),
     "a negative quota": ({"options": {"quotaBackendBytes": "-1"}}, "spec.options.quotaBackendBytes", "at least 1Mi"),
     "no duration": ({"options": {"heartbeatInterval": "soon"}}, "spec.options.heartbeatInterval", "such as 100ms"),

@@ -232,3 +232,17 @@ def test_kubeadm_accepts_the_export(plugin: Plugin, kubectl: Kubectl, tmp_path: 
     assert (key.read_text(), key.stat().st_mode & 0o777) == ("tls.key", 0o600)
     config = tmp_path / "kubeadm-config.yaml"
     subprocess.run([ensure_kubeadm(Progress()), "config", "validate", "--config", config], check=True)
+
+
+@pytest.mark.slow
+def test_hibernated_cluster_accepts_no_requests_until_it_is_resumed(plugin: Plugin, kubectl: Kubectl) -> None:
+    def mode() -> str:
+        return kubectl.ok("get", "etcdcluster/a", "-o", "jsonpath={.spec.hibernation}")
+
+    plugin.run("hibernate", "a", "--force", "--yes")
+    assert mode() == "Forced"
+    set_status(kubectl, "etcdcluster/a", {"phase": "Hibernated", "conditions": [condition("Available", "Hibernated")]})
+    for line in ("restart a", "backup a --claim x", "ctl a -- get x"):
+        assert_one_line_error(plugin.try_run(*line.split()), "a is hibernated")
+    plugin.run("resume", "a")
+    assert mode() == "Disabled"

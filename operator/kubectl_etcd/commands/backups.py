@@ -30,6 +30,7 @@ from kubectl_etcd.model.backups import (
     latest_backup,
     taken_at,
 )
+from kubectl_etcd.model.members import is_hibernated
 
 
 def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, output: Output | None) -> None:
@@ -62,7 +63,9 @@ def create_backup(
     recipients: Sequence[str],
     identity_secret: str | None,
 ) -> None:
-    objects.get_manifest(kubectl, EtcdCluster, name)
+    cluster = objects.get(kubectl, EtcdCluster, name)
+    if is_hibernated(cluster):  # A paused cluster can be backed up.
+        changes.check_active(kubectl, cluster)
     inherited = None
     if file:
         store = _read_store(file)

@@ -12,6 +12,7 @@ from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.cluster.objects import R, Resource
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ChangeOptions
+from kubectl_etcd.model.members import is_hibernated
 from kubectl_etcd.model.progress import WAITING_FOR_OPERATOR, Progress
 
 POLL_SECONDS = 1.5
@@ -20,12 +21,18 @@ _USER_METADATA = ("name", "namespace", "labels", "annotations")
 
 
 def get_active_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
-    """Read a cluster. Raises `CommandError` if it is paused, because a request would run at an unexpected time."""
+    """Read a cluster, and apply `check_active` to it."""
     cluster = objects.get(kubectl, EtcdCluster, name)
-    if cluster.spec.paused:
-        scope = kubectl.scope(cluster.metadata.namespace)
-        raise CommandError(f"EtcdCluster {name} is paused. First run: kubectl etcd resume {name} {scope}")
+    check_active(kubectl, cluster)
     return cluster
+
+
+def check_active(kubectl: Kubectl, cluster: EtcdCluster) -> None:
+    """Raise `CommandError` if the cluster is paused or hibernated, as a request would run at an unexpected time."""
+    if cluster.spec.paused or is_hibernated(cluster):
+        name, scope = cluster.metadata.name, kubectl.scope(cluster.metadata.namespace)
+        state = "paused" if cluster.spec.paused else "hibernated"
+        raise CommandError(f"EtcdCluster {name} is {state}. First run: kubectl etcd resume {name} {scope}")
 
 
 def confirm(kubectl: Kubectl, cluster: EtcdCluster, consequences: Sequence[str], options: ChangeOptions) -> None:

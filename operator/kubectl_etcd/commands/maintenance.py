@@ -1,4 +1,4 @@
-"""`kubectl etcd restart`, `defrag`, `rotate-ca`, `pause` and `resume`."""
+"""`kubectl etcd restart`, `defrag`, `rotate-ca`, `pause`, `hibernate` and `resume`."""
 
 from datetime import UTC, datetime
 from functools import partial
@@ -12,6 +12,7 @@ from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Side
+from kubectl_etcd.model.members import is_hibernated
 
 
 def restart_members(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
@@ -66,11 +67,30 @@ def force_rotation(kubectl: Kubectl, name: str, side: Side, options: ChangeOptio
     changes.finish(kubectl, EtcdCluster, result, options, verb="client CA rotation forced", check=check)
 
 
-def set_paused(kubectl: Kubectl, name: str, options: ChangeOptions, *, paused: bool) -> None:
+def pause_cluster(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
     cluster = objects.get(kubectl, EtcdCluster, name)
-    result = changes.patch(kubectl, cluster, {"spec": {"paused": paused}}, dry_run=options.dry_run)
-    check = progress.pause_progress if paused else progress.until_ready
-    changes.finish(kubectl, EtcdCluster, result, options, verb="paused" if paused else "resumed", check=check)
+    result = changes.patch(kubectl, cluster, {"spec": {"paused": True}}, dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdCluster, result, options, verb="paused", check=progress.pause_progress)
+
+
+def hibernate_cluster(kubectl: Kubectl, name: str, options: ChangeOptions, *, force: bool) -> None:
+    cluster = objects.get(kubectl, EtcdCluster, name)
+    if cluster.spec.storage.medium == "Memory":
+        raise CommandError(f"EtcdCluster {name} cannot hibernate, because its data is in memory and would be lost.")
+    if not is_hibernated(cluster):
+        changes.check_active(kubectl, cluster)
+        changes.confirm(kubectl, cluster, consequences.of_hibernation(force=force), options)
+    request = {"spec": {"hibernation": "Forced" if force else "Enabled"}}
+    result = changes.patch(kubectl, cluster, request, dry_run=options.dry_run)
+    check = progress.hibernation_progress
+    changes.finish(kubectl, EtcdCluster, result, options, verb="hibernation requested", check=check)
+
+
+def resume_cluster(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
+    cluster = objects.get(kubectl, EtcdCluster, name)
+    request = {"spec": {"paused": False, "hibernation": "Disabled"}}
+    result = changes.patch(kubectl, cluster, request, dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdCluster, result, options, verb="resumed", check=progress.until_ready)
 
 
 def _new_request(annotation: str) -> Manifest:

@@ -69,6 +69,16 @@ def of_recovery(
     return lines
 
 
+def of_hibernation(*, force: bool) -> list[str]:
+    lines = [
+        "All members and proxies stop. Clients cannot read or write until you resume the cluster.",
+        "The volumes keep the data. No backups are taken.",
+    ]
+    if force:
+        lines.append("Bound API servers stop working, and running backups fail, because you passed --force.")
+    return lines
+
+
 def of_forced_rotation(rotation: ClientCARotation) -> list[str]:
     return [
         "The client CA rotation stops waiting for bound API servers.",

@@ -28,8 +28,15 @@ def has_client_tls(cluster: EtcdCluster) -> bool:
     return cluster.spec.tls.client.mode != "Disabled"
 
 
+def is_hibernated(cluster: EtcdCluster) -> bool:
+    """Whether the cluster has stopped for hibernation, and nobody has asked it to resume."""
+    return cluster.spec.hibernation != "Disabled" and cluster.status.is_down_for_hibernation
+
+
 def candidate_pods(cluster: EtcdCluster, pods: Sequence[Pod], member: str | None) -> list[Pod]:
     """Return the pod of `member`, or else all pods worth trying, best first. Raises `CommandError` if there is none."""
+    if is_hibernated(cluster):
+        raise CommandError(f"EtcdCluster {cluster.metadata.name} is hibernated. Use kubectl etcd resume to start it.")
     running = [pod for pod in pods if pod.container(CONTAINER).running]
     if member:
         candidates = [pod for pod in running if pod.name == member]

@@ -15,9 +15,10 @@ from etcd_operator.core.kube.conditions import as_json, find_condition
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, OPERATOR_SHARD_LABEL, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
-from kubectl_etcd.model.members import CONTAINER
+from kubectl_etcd.model.members import CONTAINER, is_hibernated
 
 _NORMAL_REASONS = (Reason.QUORUM_HEALTHY, Reason.RECONCILED, Reason.ALL_HEALTHY, Reason.TEMPLATES_CURRENT)
+_PHASES_IN_PROGRESS = ("Creating", "Scaling", "Updating", "Restoring", "Recovering", "Hibernating", "Resuming")
 _ALARMS = {Reason.CORRUPTION_ALARM: "CORRUPT", Reason.NO_SPACE_ALARM: "NOSPACE"}
 
 
@@ -133,7 +134,11 @@ def next_steps(overview: Overview) -> list[NextStep]:
         steps.append(("Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"))
     if cluster.spec.paused:
         steps.append(("Let the operator make changes again", f"etcd resume {name}"))
-    if cluster.status.phase in ("Creating", "Scaling", "Updating", "Restoring", "Recovering"):
+    if is_hibernated(cluster):
+        steps.append(("Start the cluster again", f"etcd resume {name}"))
+    elif Reason.HIBERNATION_BLOCKED in reasons:
+        steps.append(("Withdraw the request to hibernate", f"etcd resume {name}"))
+    if cluster.status.phase in _PHASES_IN_PROGRESS:
         steps.append(("Follow the progress", f"etcd status {name} --watch"))
     else:
         steps += _member_steps(overview)
@@ -178,7 +183,7 @@ def _member_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     cluster = overview.cluster
     pods = {pod.name: pod for pod in overview.pods or ()}
     for member in cluster.status.members:
-        if member.healthy or member.reason == Reason.NO_LEADER:
+        if member.healthy or member.reason in (Reason.NO_LEADER, Reason.HIBERNATED):
             continue
         pod = pods.get(member.name)
         if member.reason in (Reason.POD_MISSING, Reason.POD_CREATION_FAILED):

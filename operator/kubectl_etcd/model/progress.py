@@ -58,6 +58,16 @@ def pause_progress(cluster: EtcdCluster) -> Progress:
     return Progress("The operator has stopped changing the cluster.", done=True)
 
 
+def hibernation_progress(cluster: EtcdCluster) -> Progress:
+    if cluster.spec.hibernation == "Disabled":
+        raise OperationError(
+            "Another client has reset spec.hibernation. Check whether a GitOps tool manages the field."
+        )
+    if refusal := _progressing_message(cluster, Reason.HIBERNATION_BLOCKED):
+        raise OperationError(f"{refusal} The request remains active. To withdraw it, use kubectl etcd resume.")
+    return Progress(_describe(cluster), done=cluster.status.phase == "Hibernated")
+
+
 def restart_progress(
     before: EtcdCluster, old_pods: Sequence[Pod], cluster: EtcdCluster, pods: Sequence[Pod]
 ) -> Progress:

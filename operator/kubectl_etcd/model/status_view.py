@@ -128,6 +128,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
 
 def _quorum(overview: Overview) -> Text:
     status = overview.cluster.status
+    if status.phase == "Hibernated":
+        return Text("none while hibernated")
     if status.quorum_lost:
         return Text(f"lost {relative(status.quorum_lost.since, overview.now)}", "red")
     if status.quorum is None or status.tolerated_failures is None:

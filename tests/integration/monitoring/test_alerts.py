@@ -73,6 +73,7 @@ HEALTHY = AVAILABLE | member("up", ALWAYS) | member("etcd_server_has_leader", AL
 DEGRADED = gauge(gauges.CONDITION, "Degraded", "True", Reason.MEMBERS_UNHEALTHY)
 CREATING = OPERATOR | available("False", Reason.BOOTSTRAPPING) | gauge(gauges.PHASE, "Creating")
 RESTORING = OPERATOR | available("False", Reason.RESTORING)
+HIBERNATED = OPERATOR | available("False", Reason.HIBERNATED) | gauge(gauges.PHASE, "Hibernated")
 LEADERLESS = member("up", ALWAYS) | member("etcd_server_has_leader", AT_FIRST)
 UNREACHABLE = member("up", AT_FIRST) | member("etcd_server_has_leader", "1x4 stale")
 PODS_DELETED = UNREACHABLE | member("up", "1x4 stale")
@@ -98,6 +99,9 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     ),
     "election": (HEALTHY | member("etcd_server_has_leader", "1x4 0 1x24"), []),
     "restoring": (RESTORING | UNREACHABLE, []),
+    "hibernated": (HIBERNATED | PODS_DELETED | UNBOUND | certificate(renewal=-16 * DAY, expiry=14 * DAY), []),
+    "hibernated-with-lost-volume": (HIBERNATED | DEGRADED, ["EtcdDegraded"]),
+    "resuming": (OPERATOR | available("False", Reason.RESUMING) | LEADERLESS, []),
     "restore-stuck": (RESTORING | DEGRADED, ["EtcdUnavailable"]),
     "quorum-lost": (OPERATOR | available("False", Reason.QUORUM_LOST) | DEGRADED, ["EtcdQuorumLost"]),
     "quorum-lost-with-outdated-status": (AVAILABLE | LEADERLESS, ["EtcdQuorumLost"]),

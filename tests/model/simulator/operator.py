@@ -5,7 +5,7 @@ before or after any write to Kubernetes or etcd, which discards its in-memory st
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from types import SimpleNamespace
@@ -112,6 +112,17 @@ class StoreKube:
         if not metadata_only:
             self.cache.record_read(resource, self.cache.entries(resource, namespace, labels=labels), manifests)
         return manifests
+
+    async def scan(
+        self,
+        resource: Resource,
+        namespace: str,
+        summarize: Callable[[Manifest], T | None],
+        *,
+        labels: Mapping[str, str] | None = None,
+    ) -> Sequence[T]:
+        summaries = map(summarize, await self.list(resource, namespace, labels=labels))
+        return [summary for summary in summaries if summary is not None]
 
     async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         if dry_run:

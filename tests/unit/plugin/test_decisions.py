@@ -136,3 +136,14 @@ def test_rollback_ignores_the_outcome_of_its_restore(phase: str) -> None:
     assert not progress.rollback_progress(restore(phase)).done
     with pytest.raises(progress.OperationError):
         progress.rollback_progress(restore(phase, "CannotRollBack"))
+
+
+def test_hibernation_wait_ends_when_the_pods_are_gone_or_the_request_is_refused() -> None:
+    requested = {"hibernation": "Enabled"}
+    assert not progress.hibernation_progress(cluster(requested, phase="Hibernating")).done
+    assert progress.hibernation_progress(cluster(requested, phase="Hibernated")).done
+    refusal = condition("Progressing", "HibernationBlocked", "API servers use it.")
+    with pytest.raises(progress.OperationError, match=r"API servers use it\. The request remains active"):
+        progress.hibernation_progress(cluster(requested, conditions=[refusal]))
+    with pytest.raises(progress.OperationError, match="GitOps"):
+        progress.hibernation_progress(cluster())

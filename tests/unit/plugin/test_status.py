@@ -183,3 +183,11 @@ def test_defragmentation_is_shown() -> None:
     output = show(cluster=cluster(defragmentation={"run": failed, "waitingFor": "A backup is running."}))
     assert "The disk is full." in output
     assert "pending: A backup is running." in output
+
+
+def test_only_next_step_of_a_hibernated_cluster_is_to_resume() -> None:
+    members = [{"name": "a-0", "reason": "Hibernated"}]
+    conditions = [condition("Available", "Hibernated")]
+    hibernated = cluster({"hibernation": "Enabled"}, phase="Hibernated", members=members, conditions=conditions)
+    steps = next_steps(replace(HEALTHY, cluster=hibernated, pods=[]))
+    assert [step.command for step in steps] == ["kubectl etcd resume a -n team --context=prod"]

@@ -77,6 +77,7 @@ groups:
         EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} loses its quorum if one more member fails.
         Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  # Hibernation itself does not set Degraded. A lost volume does, because the cluster may be unable to resume.
   - alert: EtcdDegraded
     expr: |
       last_over_time((
@@ -85,7 +86,7 @@ groups:
           or external_etcd_operator_cluster_condition{condition="Available", status="Unknown"}
         )
         unless on (etcd_namespace, etcd_cluster)
-          external_etcd_operator_cluster_condition{condition="Available", status="False"}
+          external_etcd_operator_cluster_condition{condition="Available", status="False", reason!~"Hibernating|Hibernated|Resuming"}
         or
         group by (etcd_namespace, etcd_cluster) (external_etcd_operator_cluster_phase{phase="Blocked"})
       )[2m:30s])
@@ -154,6 +155,7 @@ groups:
         Run: kubectl etcd backups {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
   # The threshold is half of the renewal period, so it also suits short-lived certificates.
+  # A CA is not rotated while the cluster is hibernated.
   - alert: EtcdCertificateExpiring
     expr: |
       last_over_time((
@@ -165,6 +167,7 @@ groups:
             - external_etcd_operator_certificate_renewal_timestamp_seconds
           ) / 2
         )
+        unless on (etcd_namespace, etcd_cluster) external_etcd_operator_cluster_phase{phase="Hibernated"}
       )[2m:30s])
     for: 5m
     labels:
@@ -181,7 +184,7 @@ groups:
         group by (etcd_namespace, etcd_cluster, binding_namespace, binding) (
           external_etcd_operator_binding_condition{condition="Ready", status!="True"}
         )
-        unless on (etcd_namespace, etcd_cluster) external_etcd_operator_cluster_phase{phase="Creating"}
+        unless on (etcd_namespace, etcd_cluster) external_etcd_operator_cluster_phase{phase=~"Creating|Hibernating|Hibernated|Resuming"}
       )[2m:30s])
     for: 15m
     labels:

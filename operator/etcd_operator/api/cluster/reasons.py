@@ -27,6 +27,13 @@ class Reason(StrEnum):
     RESTORING = "Restoring"
     RECOVERING_QUORUM = "RecoveringQuorum"
 
+    # Hibernation.
+    HIBERNATION_PENDING = "HibernationPending"
+    HIBERNATION_BLOCKED = "HibernationBlocked"
+    HIBERNATING = "Hibernating"
+    HIBERNATED = "Hibernated"
+    RESUMING = "Resuming"
+
     # The rollout of changed templates after an operator upgrade.
     TEMPLATES_CURRENT = "TemplatesCurrent"
     ROLLOUT_PENDING = "RolloutPending"
@@ -131,3 +138,7 @@ class Reason(StrEnum):
     FOREIGN_DATA = "ForeignData"
     NO_LEADER = "NoLeader"
     HEALTH_CHECK_FAILED = "HealthCheckFailed"
+
+
+#: The reasons with which the Available condition reports an outage that `spec.hibernation` causes.
+HIBERNATION_REASONS = frozenset({Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING})

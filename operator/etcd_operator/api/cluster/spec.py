@@ -172,8 +172,7 @@ _MEMBERS_RULES = (
     ),
     Rule(
         "self >= 1",
-        "must be 1, 3, 5 or 7: to stop the cluster and keep its data, delete the EtcdCluster while "
-        "spec.storage.deletionPolicy is Retain, and recreate it later",
+        "must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation to Enabled",
     ),
 )
 _VERSION_RULES = (
@@ -260,6 +259,13 @@ class EtcdClusterSpec(ApiModel):
 
     A paused cluster is not Ready, even if it is healthy. The Available condition reports whether clients can write.
     """
+    hibernation: Literal["Disabled", "Enabled", "Forced"] = "Disabled"
+    """Enabled stops all pods and keeps the volumes. Disabled resumes the cluster with the same cluster ID and data.
+
+    Enabled is refused while bound API servers use the cluster, and waits for running backups and for unhealthy members.
+    Forced skips these checks. Both wait for an operation in progress, such as a restore or a rolling restart. While the
+    cluster is hibernated, certificates are renewed, and changes to the members wait until it resumes.
+    """
 
     @property
     def defragments_automatically(self) -> bool:
@@ -325,6 +331,11 @@ class EtcdCluster(ApiModel):
             "must be 3, 5 or 7 while spec.storage.medium is Memory: a single member would lose all data when its pod"
             " is deleted",
             field_path=".spec.members",
+        ),
+        Rule(
+            "self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'",
+            "must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods stop",
+            field_path=".spec.hibernation",
         ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.bootstrap)"

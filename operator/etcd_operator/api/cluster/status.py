@@ -7,6 +7,7 @@ from pydantic import Field
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
 from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
+from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.limits import LongText, ShortText, Truncated
@@ -27,6 +28,9 @@ ClusterPhase = Literal[
     "Degraded",
     "Blocked",
     "Paused",
+    "Hibernating",
+    "Hibernated",
+    "Resuming",
     "QuorumLost",
     "Unavailable",
     "Unknown",
@@ -159,6 +163,7 @@ class EtcdClusterStatus(ApiModel):
     Scaling: members are being added, removed or replaced. Updating: another change is being applied.
     Restoring: a restore is in progress. Recovering: a quorum recovery is in progress.
     Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec.
+    Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation.
     Paused: spec.paused is true. QuorumLost: too few members are running to accept writes.
     Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
     """
@@ -194,6 +199,8 @@ class EtcdClusterStatus(ApiModel):
     """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""
     defragmentation: DefragmentationStatus | None = None
     """State of defragmentation. Omitted until one is needed or requested."""
+    resumed_at: Time | None = None
+    """Time when the most recent hibernation ended. Omitted while the cluster is hibernated."""
     quorum_lost: QuorumLost | None = None
     """Details of the ongoing loss of quorum. Omitted while the cluster has a quorum."""
     recovery: RecoveryStatus | None = None
@@ -214,3 +221,8 @@ class EtcdClusterStatus(ApiModel):
     UpToDate: the members and proxies use the templates of the running operator version. It does not affect Ready.
     SpecWarning: a setting has no effect or does not fit another one. It is omitted if there is no warning.
     """
+
+    @property
+    def is_down_for_hibernation(self) -> bool:
+        """Whether clients cannot write because of a hibernation. This is false while a request for one is refused."""
+        return any(entry.type == "Available" and entry.reason in HIBERNATION_REASONS for entry in self.conditions)

@@ -55,12 +55,15 @@ def check_image(observed: Observation) -> Problem | None:
 
 
 def _check_cluster(observed: Observation) -> Problem | None:
-    """Wait until the EtcdCluster exists, has bootstrapped, and has published its member endpoints."""
+    """Wait until the EtcdCluster exists, is not hibernated, and has published its member endpoints."""
     name = observed.backup.spec.cluster_ref.name
     if observed.cluster is None:
         message = f"EtcdCluster {name} does not exist in this namespace. The backup starts after it is created."
         return Problem(reason=BackupReason.CLUSTER_NOT_FOUND, message=message)
     status = observed.cluster.status
+    if status.is_down_for_hibernation:
+        message = f"EtcdCluster {name} is hibernated. The backup starts after it has resumed."
+        return Problem(reason=BackupReason.CLUSTER_HIBERNATED, message=message)
     if status.bootstrap and status.cluster_id and status.endpoints and status.endpoints.members:
         return None
     message = f"Waiting for EtcdCluster {name} to bootstrap."

@@ -182,6 +182,18 @@ def _check_source(observed: Observation) -> RestoreStep | None:
     return observed.source if isinstance(observed.source, Problem) else None
 
 
+def _wait_for_resume(observed: Observation) -> RestoreStep | None:
+    """Wait while the cluster is hibernated. It would count as down, and the restore would skip the safety snapshot."""
+    assert observed.cluster is not None
+    if not observed.cluster.status.is_down_for_hibernation:
+        return None
+    message = (
+        f"EtcdCluster {observed.cluster_name} is hibernated. The restore starts after it has resumed. "
+        "Delete this EtcdRestore if it should not run then."
+    )
+    return Problem(reason=RestoreReason.CLUSTER_HIBERNATED, message=message, transient=True)
+
+
 def _wait_for_bootstrap(observed: Observation) -> RestoreStep | None:
     """Wait for bootstrap. Until then, the cluster has no data to preserve and no members to contact."""
     assert observed.cluster is not None
@@ -348,6 +360,7 @@ _IN_PLACE_RULES: tuple[Rule, ...] = (
     _plan_rollback,
     _report_progress,
     _check_source,
+    _wait_for_resume,
     _wait_for_bootstrap,
     _check_version,
     _check_identity,

@@ -1,7 +1,7 @@
 """The EtcdBackupSchedule reconcile loop: observe, plan, execute, update the status.
 
 The controller keeps no essential state in memory and does not poll between runs. A schedule is requeued for its next
-run and whenever one of its EtcdBackups changes.
+run and whenever its EtcdCluster or one of its EtcdBackups changes.
 """
 
 from collections.abc import Iterable
@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import structlog
 
+from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule, EtcdBackupScheduleStatus
 from etcd_operator.clients.kube.cache import Reader
@@ -49,13 +50,15 @@ class EtcdBackupScheduleController(BaseController[Memory]):
     live_conditions = ("Ready", "UpToDate", "Degraded")
 
     def dependents(self, key: Key) -> Iterable[Key]:
-        """Return the schedule that this EtcdBackup belongs to by its name, even if the backup is new."""
-        schedule = Key(self.kind, key.namespace, parse_schedule_name(key.name)) if key.kind == "EtcdBackup" else None
+        """An EtcdBackup belongs to a schedule by its name, even if the backup is new."""
+        if key.kind != "EtcdBackup":
+            return super().dependents(key)
+        schedule = Key(self.kind, key.namespace, parse_schedule_name(key.name))
         return [schedule] if schedule in self._memories else []
 
     async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
         """Wait for the next run if nothing is due. A backup is created or deleted only after a live read."""
-        observed = await self._observe(self._cache, raw)
+        observed = await self._observe(memory, self._cache, raw)
         try:
             timetable = _validated_timetable(observed.schedule)
         except InvalidScheduleError:
@@ -70,7 +73,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         return Result(requeue_after=requeue_delay(observed, timetable))
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
-        observed = await self._observe(self._kube, raw)
+        observed = await self._observe(memory, self._kube, raw)
         try:
             timetable = _validated_timetable(observed.schedule)
         except InvalidScheduleError as error:
@@ -86,10 +89,14 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         await self._update_status(memory.key, observed, build_status(observed, timetable, run))
         return Result(requeue_after=CREATE_RETRY_SECONDS if should_retry else requeue_delay(observed, timetable))
 
-    async def _observe(self, reader: Reader, raw: Manifest) -> Observation:
+    async def _observe(self, memory: Memory, reader: Reader, raw: Manifest) -> Observation:
         metadata = raw["metadata"]
         labels = {SCHEDULE_LABEL: metadata["name"]}
         schedule = EtcdBackupSchedule.model_validate(raw)
+        cluster_key = Key("EtcdCluster", metadata["namespace"], schedule.spec.cluster_ref.name)
+        self._set_dependencies(memory, cluster_key)
+        cluster = await reader.get(ETCDCLUSTERS, cluster_key.namespace, cluster_key.name)
+        cluster_status = EtcdClusterStatus.model_validate((cluster or {}).get("status") or {})
 
         def parse_own_backup(manifest: Manifest) -> BackupRecord | None:
             """An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups."""
@@ -98,13 +105,16 @@ class EtcdBackupScheduleController(BaseController[Memory]):
 
         backups = await reader.scan(ETCDBACKUPS, metadata["namespace"], parse_own_backup, labels=labels)
         now = self._clock.now()
-        return Observation(schedule=schedule, raw=raw, at=now, backups=sort_backups(backups, now))
+        return Observation(
+            schedule=schedule, raw=raw, at=now, backups=sort_backups(backups, now), cluster=cluster_status
+        )
 
     async def _create_backup(self, observed: Observation, run: Run) -> tuple[Observation, Problem | None]:
         """Create the EtcdBackup. Return the updated observation and, if it was not created, the cause."""
         manifest = build_backup(observed.schedule, run)
         name = manifest["metadata"]["name"]
-        if await self._is_in_cutover(observed.schedule):
+        restore = observed.cluster.restore
+        if restore and restore.phase in ("Stopping", "Starting", "RollingBack"):  # A cutover changes the cluster ID.
             return observed, run_not_started("The next backup is waiting for a restore to finish.")
         try:
             created = parse_backup_record(await self._kube.create(manifest))
@@ -116,12 +126,6 @@ class EtcdBackupScheduleController(BaseController[Memory]):
             message = f"EtcdBackup {name} replaces {record.name}, which has not finished. {record.message}".strip()
             self._events.emit(observed.raw, "Normal", "BackupReplaced", message)
         return replace(observed, backups=(*observed.backups, created)), None
-
-    async def _is_in_cutover(self, schedule: EtcdBackupSchedule) -> bool:
-        """Return whether the EtcdCluster is in a restore or rollback cutover, which changes its cluster ID."""
-        raw = await self._kube.get(ETCDCLUSTERS, schedule.metadata.namespace, schedule.spec.cluster_ref.name)
-        restore = ((raw or {}).get("status") or {}).get("restore") or {}
-        return restore.get("phase") in ("Stopping", "Starting", "RollingBack")
 
     async def _find_prunable(self, reader: Reader, observed: Observation, timetable: Timetable) -> list[BackupRecord]:
         """Return the expired and replaced backups that no restore uses."""

@@ -8,7 +8,7 @@ from datetime import timedelta
 from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, next_run_time, too_old_at
+from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.kube.conditions import ConditionState, conditions
@@ -35,8 +35,9 @@ def build_status(observed: Observation, timetable: Timetable, run_problem: Probl
         degraded = ConditionState("Degraded", "True", problem.reason, problem.message)
         ready = ConditionState("Ready", "False", problem.reason, problem.message)
         phase = "Degraded"
-    if observed.schedule.spec.suspend:
-        ready = ConditionState("Ready", "True", ScheduleReason.SUSPENDED, up_to_date.message)
+    if observed.is_suspended:
+        reason = ScheduleReason.SUSPENDED if observed.schedule.spec.suspend else ScheduleReason.CLUSTER_HIBERNATED
+        ready = ConditionState("Ready", "True", reason, up_to_date.message)
         phase = "Suspended"
     last = observed.last_good
     return EtcdBackupScheduleStatus(
@@ -87,10 +88,14 @@ def _up_to_date_condition(observed: Observation, timetable: Timetable, cause: Pr
         message = f"The last successful backup is {last.name}, taken at {last.created_at:%Y-%m-%d %H:%M} UTC."
     if observed.schedule.spec.suspend:
         message += " No backups start while spec.suspend is true."
+    elif observed.cluster.is_down_for_hibernation:
+        message += f" No backups start while EtcdCluster {observed.schedule.spec.cluster_ref.name} is hibernated."
     elif cause:
         message += f" {cause.message}"
     stale_at = too_old_at(observed, timetable)
     if stale_at is not None and stale_at <= observed.at:
+        if observed.cluster.is_down_for_hibernation or catch_up_deadline(observed):
+            return ConditionState("UpToDate", "Unknown", ScheduleReason.CLUSTER_HIBERNATED, message)
         max_age = observed.schedule.spec.max_backup_age
         limit = f"spec.maxBackupAge is {max_age}" if max_age else f"{MAX_FAILED_RUNS} runs failed or were missed"
         message = f"A backup is overdue ({limit}). {message}"
@@ -104,6 +109,8 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
     """Return the most recent problem that needs the user's attention."""
     if run_problem and not run_problem.transient:
         return run_problem
+    if observed.running_backups and observed.cluster.is_down_for_hibernation:
+        return None  # The backup waits for the cluster.
     if observed.running_backups and (last := observed.running_backups[-1]).pending:
         message = f"EtcdBackup {last.name} has not started. {last.message}"
         return Problem(reason=ScheduleReason.BACKUP_PENDING, message=message)

@@ -16,6 +16,7 @@ class Reason(StrEnum):
     # The EtcdCluster cannot be used.
     CLUSTER_NOT_FOUND = "ClusterNotFound"
     CLUSTER_NOT_READY = "ClusterNotReady"
+    CLUSTER_HIBERNATED = "ClusterHibernated"
     CLUSTER_NOT_EXPOSED = "ClusterNotExposed"
     NAMESPACE_NOT_ALLOWED = "NamespaceNotAllowed"
     ACCESS_REFUSED = "AccessRefused"

@@ -12,6 +12,7 @@ class BackupReason(StrEnum):
     IMAGE_UNKNOWN = "ImageUnknown"
     CLUSTER_NOT_FOUND = "ClusterNotFound"
     CLUSTER_NOT_READY = "ClusterNotReady"
+    CLUSTER_HIBERNATED = "ClusterHibernated"
     SECRET_NOT_FOUND = "SecretNotFound"
     SECRET_INCOMPLETE = "SecretIncomplete"
     CLAIM_NOT_FOUND = "ClaimNotFound"
@@ -47,6 +48,7 @@ class RestoreReason(StrEnum):
     # Before the request is submitted.
     CLUSTER_NOT_FOUND = "ClusterNotFound"
     CLUSTER_NOT_READY = "ClusterNotReady"
+    CLUSTER_HIBERNATED = "ClusterHibernated"
     CLUSTER_ALREADY_EXISTS = "ClusterAlreadyExists"
     SCHEDULE_NOT_FOUND = "ScheduleNotFound"
     NO_BACKUP_YET = "NoBackupYet"
@@ -84,6 +86,7 @@ class ScheduleReason(StrEnum):
     AS_EXPECTED = "AsExpected"
     SCHEDULED = "Scheduled"
     SUSPENDED = "Suspended"
+    CLUSTER_HIBERNATED = "ClusterHibernated"
     INVALID_SPEC = "InvalidSpec"
     NO_BACKUP_YET = "NoBackupYet"
     RECENT_BACKUP = "RecentBackup"

@@ -67,6 +67,8 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
     [
         (restore_observation(None), "ClusterNotFound"),
         (restore_observation(cluster(bootstrapped=False)), "ClusterNotReady"),
+        (restore_observation(cluster(available="False", reason="Hibernated")), "ClusterHibernated"),
+        (restore_observation(cluster(available="False", reason="Resuming")), "ClusterHibernated"),
         (restore_observation(cluster(), source=BACKUP_RUNNING), "BackupInProgress"),
         (restore_observation(cluster(), blocking_restore="EtcdRestore other"), "WaitingForOtherRestore"),
         (restore_observation(cluster(version="3.6.16")), "IncompatibleVersion"),

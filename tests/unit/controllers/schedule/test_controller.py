@@ -18,6 +18,7 @@ from etcd_operator.runtime.metrics import Metrics
 from support.fakes.api import Api
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
+from support.plugin import condition
 from support.restores import manifest as restore
 from support.schedules import NOW, SCHEDULE_CREATED_AT, manifest, schedule_observation
 
@@ -339,10 +340,11 @@ def test_rejected_backup_is_reported(world: World) -> None:
 
 def test_no_backup_starts_during_restore_cutover(world: World) -> None:
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "a"}}
-    world.put({**head, "status": {"restore": {"phase": "Starting"}}})
+    progress = {"id": "r", "message": "", "since": NOW.isoformat()}
+    world.put({**head, "status": {"restore": {**progress, "phase": "Starting"}}})
     assert world.reconcile(NOW).requeue_after == 30
     assert world.backups() == []
-    world.put({**head, "status": {"restore": {"phase": "Completed"}}})
+    world.put({**head, "status": {"restore": {**progress, "phase": "Completed"}}})
     world.reconcile(NOW + timedelta(seconds=30))
     assert world.backups() == ["1121-0900"]
 
@@ -457,3 +459,34 @@ def test_schedule_that_cannot_read_its_backups_alerts_until_it_can(world: World)
     assert (world.get_condition("Ready")["status"], world.too_old_gauge()) == ("Unknown", 1)
     world.reconcile()
     assert (world.get_condition("Ready")["status"], world.too_old_gauge()) == ("True", 0)
+
+
+def put_cluster(world: World, available: str, **status: Any) -> None:
+    fields = {"conditions": [condition("Available", available)], **status}
+    metadata = {"name": "a", "namespace": "ns"}
+    world.put({"kind": "EtcdCluster", "metadata": metadata, "spec": {"hibernation": "Enabled"}, "status": fields})
+
+
+def test_schedule_is_suspended_while_the_cluster_is_hibernated(world: World) -> None:
+    put_cluster(world, "Hibernated")
+    assert world.reconcile(NOW + timedelta(days=2)).requeue_after is None
+    assert (world.backups(), world.too_old_gauge()) == ([], 0)
+    assert world.named("EtcdBackupSchedule", "a")["status"]["phase"] == "Suspended"
+    assert world.get_condition("Ready")["reason"] == "ClusterHibernated"
+    assert list(world.controller.dependents(Key("EtcdCluster", "ns", "a"))) == [KEY]
+
+
+def test_refused_hibernation_does_not_stop_backups(world: World) -> None:
+    put_cluster(world, "QuorumHealthy")
+    world.reconcile(NOW)
+    assert world.backups() == ["1121-0900"]
+
+
+def test_missed_run_starts_after_a_resume_and_has_limited_time(world: World) -> None:
+    resumed_at = NOW + timedelta(days=2)
+    put_cluster(world, "QuorumHealthy", resumedAt=resumed_at.isoformat())
+    world.reconcile(resumed_at)
+    assert (world.backups(), world.too_old_gauge()) == (["1123-0900"], 0)
+    assert world.get_condition("Degraded")["status"] == "False"
+    world.reconcile(resumed_at + HALF_AN_HOUR)
+    assert world.too_old_gauge() == 1

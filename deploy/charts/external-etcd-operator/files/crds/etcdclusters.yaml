@@ -97,8 +97,8 @@ spec:
                       rule: self < 1 || self > 7 || self % 2 == 1
                     - message: 'must be 1, 3, 5 or 7: more than 7 members slow down writes'
                       rule: self <= 7
-                    - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, delete the EtcdCluster
-                        while spec.storage.deletionPolicy is Retain, and recreate it later'
+                    - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation
+                        to Enabled'
                       rule: self >= 1
                   default: 3
                 version:
@@ -2577,6 +2577,17 @@ spec:
                     A paused cluster is not Ready, even if it is healthy. The Available condition reports whether clients can write.
                   type: boolean
                   default: false
+                hibernation:
+                  description: |-
+                    Enabled stops all pods and keeps the volumes. Disabled resumes the cluster with the same cluster ID and data.
+
+                    Enabled is refused while bound API servers use the cluster, and waits for running backups and for unhealthy members. Forced skips these checks. Both wait for an operation in progress, such as a restore or a rolling restart. While the cluster is hibernated, certificates are renewed, and changes to the members wait until it resumes.
+                  type: string
+                  enum:
+                    - Disabled
+                    - Enabled
+                    - Forced
+                  default: Disabled
               default:
                 members: 3
                 version: 3.7.3
@@ -2643,6 +2654,7 @@ spec:
                   acceptDataLoss: false
                   skipRevisionBump: false
                 paused: false
+                hibernation: Disabled
             status:
               description: Observed state of the etcd cluster.
               type: object
@@ -2682,7 +2694,7 @@ spec:
                   description: |-
                     State of the cluster in one word. The Available condition reports whether clients can write.
 
-                    Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec. Scaling: members are being added, removed or replaced. Updating: another change is being applied. Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec. Paused: spec.paused is true. QuorumLost: too few members are running to accept writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
+                    Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec. Scaling: members are being added, removed or replaced. Updating: another change is being applied. Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused is true. QuorumLost: too few members are running to accept writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
                   type: string
                   enum:
                     - Creating
@@ -2694,6 +2706,9 @@ spec:
                     - Degraded
                     - Blocked
                     - Paused
+                    - Hibernating
+                    - Hibernated
+                    - Resuming
                     - QuorumLost
                     - Unavailable
                     - Unknown
@@ -3108,6 +3123,11 @@ spec:
                       description: The last value of the annotation externaletcd.io/defragment that started a run.
                       type: string
                       maxLength: 512
+                resumedAt:
+                  description: Time when the most recent hibernation ended. Omitted while the cluster is hibernated.
+                  type: string
+                  format: date-time
+                  maxLength: 64
                 quorumLost:
                   description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                   type: object
@@ -3308,6 +3328,10 @@ spec:
               message: 'must be 3, 5 or 7 while spec.storage.medium is Memory: a single member would lose all data
                 when its pod is deleted'
               rule: self.spec.storage.medium != 'Memory' || self.spec.members >= 3
+            - fieldPath: .spec.hibernation
+              message: 'must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods
+                stop'
+              rule: self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'
             - fieldPath: .spec.version
               message: cannot skip a minor version. Set a 3.6 version first, and wait until all members run it
               rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || !(oldSelf.spec.version.startsWith(''3.5.'')

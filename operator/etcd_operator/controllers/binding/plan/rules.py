@@ -201,6 +201,17 @@ def _check_cluster_ready(observed: Observation, desired: EtcdClientConfig | None
     )
 
 
+def _check_cluster_hibernated(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    if observed.cluster is None or not observed.cluster.status.is_down_for_hibernation:
+        return None
+    return Problem(
+        reason=Reason.CLUSTER_HIBERNATED,
+        message=f"{cluster_name(observed)} is hibernated. The API server cannot use it, and is not changed until the"
+        " cluster has resumed.",
+        transient=True,
+    )
+
+
 def _check_target_exists(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if observed.target is None or observed.container is not None:
         return None
@@ -354,8 +365,9 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
     _check_volume_conflict,
-    # Another tenant can cause this, so it must not replace a reason that `_check_current_etcd_known` relies on.
+    # Another tenant can cause these, so they must not replace a reason that `_check_current_etcd_known` relies on.
     _check_unreadable_bindings,
+    _check_cluster_hibernated,
 )
 
 

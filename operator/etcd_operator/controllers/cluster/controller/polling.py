@@ -84,7 +84,7 @@ def schedule_polls(
     elif _is_blocked(state, plan, status, has_rejections=has_rejections):
         delay = min(jitter * max(BLOCKED_POLL_SECONDS, BLOCKED_BACKOFF_FACTOR * idle_seconds), max_delay)
         priority = Priority.BACKGROUND
-    elif status.phase in ("Ready", "Paused") and not _has_unfinished_work(state, plan):
+    elif status.phase in ("Ready", "Paused", "Hibernated") and not _has_unfinished_work(state, plan):
         delay = jitter * steady_delay
         priority = Priority.BACKGROUND
     else:
@@ -132,7 +132,7 @@ def _jitter(observed: Observation) -> float:
 
 def is_impaired(state: ClusterState, plan: Plan) -> bool:
     """Whether a cluster that has served clients lacks a member or rejects writes, and the operator may repair it."""
-    if not state.published or state.observed.cluster.spec.paused:
+    if not state.published or state.observed.cluster.spec.paused or state.desired.is_hibernated:
         return False
     membership = state.membership
     if membership.unhealthy or membership.learners or membership.alarms:
@@ -151,7 +151,8 @@ def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, h
 
 def _has_unfinished_work(state: ClusterState, plan: Plan) -> bool:
     if state.observed.cluster.spec.paused:
-        return bool(state.membership.unhealthy)  # The status of an unhealthy member still changes over time.
+        # The status of an unhealthy member still changes over time.
+        return bool(state.membership.unhealthy) and not state.desired.is_hibernated
     return bool(plan.steps or plan.waiting or state.observed.membership_refusal)
 
 

@@ -62,7 +62,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS
 from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.state.observation import ResizeRejection
+from etcd_operator.controllers.cluster.state.observation import Observation, ResizeRejection
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -228,7 +228,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
         memory.previous_read = live.for_next_read()
         memory.cache_trust.on_objects_read(live.cluster.metadata.generation)
-        self._set_dependencies(memory, *_dependencies(live))
         marker = progress_marker(live.cluster, live.names, live.objects)
         if marker != memory.progress_marker:
             memory.progress_marker = marker
@@ -419,6 +418,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             resize_rejections=dict(memory.resize_rejections),
         )
         observed = memory.etcd_requests.add_to(observed, started_at)
+        self._set_dependencies(memory, *_dependencies(live, observed))
         state = ClusterState.of(observed)
         if rejected_pods := await self._templates.find_rejections(state):
             state = ClusterState.of(replace(observed, template_rejections=rejected_pods))
@@ -509,10 +509,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return new
 
 
-def _dependencies(live: ObservedObjects) -> Iterable[Key]:
+def _dependencies(live: ObservedObjects, observed: Observation) -> Iterable[Key]:
     if backup := bootstrap_backup_name(live.cluster):
         yield Key("EtcdBackup", live.names.namespace, backup)
-    if live.cluster.spec.access_control.enabled:
+    if observed.users is not None:
+        yield from (Key("EtcdBackup", live.names.namespace, name) for name in observed.users.backups)
+    if live.cluster.spec.access_control.enabled or observed.users is not None:
         yield from map(_any_binding, binding_namespaces(live.raw))
 
 

@@ -1,4 +1,4 @@
-"""Reads ApiServerBindings to find the API servers that need a user, or still use an old CA or a removed member."""
+"""Reads ApiServerBindings to find the API servers that run, need a user, or use an old CA or a removed member."""
 
 import re
 from collections.abc import Sequence
@@ -76,6 +76,29 @@ async def list_etcd_server_urls(
     if listed.oversized or listed.forbidden:
         return None
     return frozenset(url for raw in listed.items for url in _server_urls(KubeObject(raw).status))
+
+
+async def find_active_bindings(
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
+) -> tuple[str, ...]:
+    """Return, as "namespace/name", the bindings whose API servers may be running against the cluster.
+
+    A namespace whose bindings cannot be read is returned as "namespace/*".
+    """
+    listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+    active = [f"{namespace}/*" for namespace in listed.oversized | listed.forbidden]
+    active += [
+        f"{binding.namespace}/{binding.name}" for binding in map(KubeObject, listed.items) if _is_active(binding)
+    ]
+    return tuple(sorted(active))
+
+
+def _is_active(binding: KubeObject) -> bool:
+    """Only a workload that is scaled to zero is known to be stopped. The API servers of other targets may be unseen."""
+    status, target = binding.status, binding.spec.get("target") or {}
+    is_workload = "manual" not in target and "kubeadm" not in target
+    is_stopped = is_workload and status.get("readyInstances") == "0/0" and not status.get("instances")
+    return bool(status.get("arguments")) and not is_stopped
 
 
 async def _list_bindings(

@@ -6,7 +6,15 @@ dependencies that a rule checks itself: `promote_learners`, for example, require
 
 from collections.abc import Callable, Mapping, Set
 
-from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers, rollout, workload
+from etcd_operator.controllers.cluster.plan import (
+    bootstrap,
+    downgrade,
+    helpers,
+    hibernation,
+    metadata,
+    rollout,
+    workload,
+)
 from etcd_operator.controllers.cluster.plan.access import client_secrets, control, proxy
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
 from etcd_operator.controllers.cluster.plan.healing import quota, replacement
@@ -44,6 +52,7 @@ _DISRUPTIONS: Set[Rule] = {
     expansion.recreate_stateful_set,
     expansion.replace_member_on_small_volume,
     retention.delete_old_data,
+    hibernation.hibernate,
     *_RESTORE,
 }
 #: These rules do not depend on the configuration or the certificates with which a new pod would start.
@@ -78,6 +87,34 @@ _DATA_OPERATIONS: Set[Rule] = {
     expansion.resize_volumes_of_missing_members,
     expansion.replace_member_on_small_volume,
 }
+#: Apart from the preflight rules, only these run while the cluster is hibernated. They need no member and start no pod.
+_WHILE_HIBERNATED: Set[Rule] = {
+    workload.restore_selector_labels,
+    hibernation.resume,
+    bootstrap.wait_for_valid_spec,
+    workload.initialize_cluster,
+    claims.own_volumes,
+    reload.issue_certificates,
+    requests.sync_certificate_requests,
+    workload.sync_workload,
+    workload.sync_supporting_objects,
+    proxy.sync_network_policies,
+    workload.publish_access,
+    reload.renew_client_certificate,
+    proxy.sync_proxy,
+    proxy.remove_proxy,
+    proxy.sync_member_services,
+    client_secrets.sync_client_secrets,
+    control.sync_binding_secrets,
+    client_secrets.add_copies_finalizer,
+    client_secrets.sync_secret_copies,
+    client_secrets.remove_copies_finalizer,
+    metadata.sync_object_metadata,
+    requests.wait_for_certificates,
+    workload.wait_for_blocker,
+}
+#: These rules wait until the members have resumed. A node that is missing may be about to return.
+_AFTER_RESUME: Set[Rule] = {replacement.replace_member_on_deleted_node, staging.stage_restore, staging.wait_for_restore}
 
 _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     claims.release_volumes: set(),
@@ -133,6 +170,7 @@ _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     expansion.replace_member_on_small_volume: _PROGRESS,
     staging.stage_restore: _RESTORE,
     cutover.confirm_restore: _RESTORE,
+    hibernation.hibernate: set(),
 }
 
 
@@ -168,6 +206,13 @@ def blocked_by_status() -> Set[Rule]:
 def blocked_by_preflight(state: ClusterState) -> Set[Rule]:
     """Return the rules that must wait while a restore, recovery or volume record is unreadable."""
     return _DATA_OPERATIONS if state.is_blocked(Scope.DATA_OPERATIONS) else set()
+
+
+def blocked_by_hibernation(state: ClusterState, rules: Set[Rule]) -> Set[Rule]:
+    """Return those of `rules` that must wait while the cluster is hibernated or resuming."""
+    if state.desired.is_hibernated:
+        return rules - _WHILE_HIBERNATED
+    return _AFTER_RESUME if state.desired.hibernation else set()
 
 
 def _leaves_pods_unable_to_start(state: ClusterState, rule: Rule) -> bool:

@@ -1,6 +1,6 @@
 """Collects the conclusions of the rule modules into one value, so that `status` does not depend on the rules."""
 
-from etcd_operator.controllers.cluster.plan import downgrade, revert, rollout
+from etcd_operator.controllers.cluster.plan import downgrade, hibernation, revert, rollout
 from etcd_operator.controllers.cluster.plan.common.findings import Findings, MemberFindings
 from etcd_operator.controllers.cluster.plan.healing import corruption, grace_period, quota
 from etcd_operator.controllers.cluster.plan.maintenance import defragmentation
@@ -43,6 +43,9 @@ def collect_findings(state: ClusterState) -> Findings:
         data_at_risk=data_loss.describe_data_at_risk(state),
         memory_data_loss=data_loss.describe_memory_data_loss(state),
         is_all_data_lost=len(data_loss.members_without_data(state)) == len(members.voters),
+        hibernation=hibernation.describe_hibernation(state),
+        hibernation_blocker=hibernation.hibernation_blocker(state),
+        hibernation_problem=hibernation.hibernation_problem(state),
         quorum_loss=preconditions.quorum_loss_status(state, lost=False),
         new_quorum_loss=preconditions.quorum_loss_status(state, lost=True),
         quorum_loss_advice=preconditions.quorum_loss_advice(state) if members.quorum is Quorum.LOST else None,

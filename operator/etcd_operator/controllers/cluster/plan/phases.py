@@ -7,12 +7,22 @@ the observation, so ordinary rules finish it.
 
 from dataclasses import dataclass, replace
 
-from etcd_operator.controllers.cluster.plan import bootstrap, downgrade, helpers, metadata, revert, rollout, workload
+from etcd_operator.controllers.cluster.plan import (
+    bootstrap,
+    downgrade,
+    helpers,
+    hibernation,
+    metadata,
+    revert,
+    rollout,
+    workload,
+)
 from etcd_operator.controllers.cluster.plan.access import client_secrets, control, proxy
 from etcd_operator.controllers.cluster.plan.common.rejections import STATUS_WRITE, Rejections, Write, write_of
 from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
 from etcd_operator.controllers.cluster.plan.dependencies import (
     Rule,
+    blocked_by_hibernation,
     blocked_by_issuer,
     blocked_by_preflight,
     blocked_by_rule,
@@ -47,6 +57,7 @@ PREFLIGHT: Phase = (
 OFFLINE: Phase = (
     workload.restore_selector_labels,
     control.close_client_ports,
+    hibernation.resume,
     cutover.cut_over_to_restored_data,
     cluster_id.finish_recording_cluster_id,
     force_new_cluster.recover_quorum,
@@ -144,6 +155,9 @@ ACCESS: Phase = (
     metadata.sync_object_metadata,
 )
 
+#: The members stop only after every record is current, because no record can be corrected without them.
+HIBERNATION: Phase = (hibernation.hibernate,)
+
 #: Reports what the cluster is waiting for. Defragmentation is here because any other change takes precedence.
 WAIT: Phase = (
     staging.wait_for_restore,
@@ -162,7 +176,7 @@ WAIT: Phase = (
     workload.wait_for_blocker,
 )
 
-PHASES = (PREFLIGHT, OFFLINE, BOOTSTRAP, MEMBERSHIP, SYNC, CONVERGE, ROLLOUT, STORAGE, ACCESS, WAIT)
+PHASES = (PREFLIGHT, OFFLINE, BOOTSTRAP, MEMBERSHIP, SYNC, CONVERGE, ROLLOUT, STORAGE, ACCESS, HIBERNATION, WAIT)
 RULES = tuple(rule for phase in PHASES for rule in phase)
 
 _OPERATIONS: dict[Rule, Operation] = {
@@ -204,6 +218,7 @@ def decide(state: ClusterState, rejections: Rejections) -> Decision:
     """
     blocked = set(blocked_by_status()) if STATUS_WRITE in rejections else set()
     blocked.update(blocked_by_preflight(state))
+    blocked.update(blocked_by_hibernation(state, set(RULES[len(PREFLIGHT) :])))
     blocked.update(blocked_by_issuer(state, set(RULES[RULES.index(requests.sync_certificate_requests) + 1 :])))
     postponed = {write for write, rejection in rejections.items() if not rejection.retry_due}
     needed = {STATUS_WRITE}

@@ -12,6 +12,7 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.records import (
     AccessRecord,
     ClusterRecord,
+    Hibernation,
     MemberRecord,
     Recovery,
     Rendering,
@@ -89,6 +90,7 @@ class DesiredCluster:
     member_records: Mapping[str, MemberRecord] = field(default_factory=dict)
     cluster_id: str = ""
     recorded_at: str = ""
+    hibernation: Hibernation | None = None
     recovery: Recovery | None = None
     #: The restore before its cutover, and the last restore that reached its cutover.
     restore: Restore | None = None
@@ -155,6 +157,11 @@ class DesiredCluster:
         return self.recovery is not None and self.recovery.active
 
     @property
+    def is_hibernated(self) -> bool:
+        """Whether no pod may run because of a hibernation. The pods may still be stopping."""
+        return self.hibernation is not None and self.hibernation.phase == "Hibernated"
+
+    @property
     def is_rolling_out(self) -> bool:
         """Whether the members are being moved to another revision than the applied one."""
         return self.target_revision not in ("", self.revision)
@@ -204,7 +211,7 @@ class DesiredCluster:
     @property
     def replicas(self) -> int:
         """The StatefulSet's replicas. They cover the highest ordinal, even while a lower member is being replaced."""
-        if self.stopped_for_restore or self.is_recovering:
+        if self.stopped_for_restore or self.is_recovering or self.is_hibernated:
             return 0
         return max((self.names.ordinal(member) or 0 for member in self.members), default=-1) + 1
 
@@ -336,6 +343,7 @@ def _cluster_record(desired: DesiredCluster) -> ClusterRecord:
         log_version=desired.log_version,
         log_index=desired.log_index,
         access=desired.access,
+        hibernation=desired.hibernation,
         recovery=desired.recovery,
         restore=desired.restore,
         restored=desired.restored,

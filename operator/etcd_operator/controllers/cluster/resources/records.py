@@ -95,6 +95,18 @@ class RevertedRollout:
     cause: str
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Hibernation:
+    """The stored state of a hibernation. See `plan.hibernation`.
+
+    Attributes:
+        started_at: During Resuming, when the StatefulSet was observed to have replicas again. "" until then.
+    """
+
+    phase: Literal["Hibernated", "Resuming"]
+    started_at: Timestamp = ""
+
+
 RecoveryPhase = Literal["Stopping", "ForcingNewCluster", "BumpingRevision", "Switching", "Completed"]
 
 
@@ -264,6 +276,7 @@ class ClusterRecord:
     log_version: str = ""
     log_index: NonNegativeInt = 0
     access: AccessRecord | None = None
+    hibernation: Hibernation | None = None
     recovery: Annotated[Recovery | UnreadableSection, _FIRST_MATCH] | None = None
     restore: Annotated[Restore | UnreadableSection, _FIRST_MATCH] | None = None
     restored: Annotated[Restored | UnreadableSection, _FIRST_MATCH] | None = None

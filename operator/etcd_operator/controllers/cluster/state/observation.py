@@ -196,6 +196,14 @@ class ObservedBinding:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ClusterUsers:
+    """The ApiServerBindings whose API servers may be running, as namespace/name, and the running EtcdBackups."""
+
+    bindings: tuple[str, ...] = ()
+    backups: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """One observation of a cluster. `answers` has an entry for every member that could be queried."""
 
@@ -243,6 +251,8 @@ class Observation:
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)
     #: During a client CA rotation, the bindings whose API servers do not all trust the current CAs.
     outdated_bindings: tuple[str, ...] = ()
+    #: Read only while `spec.hibernation` is Enabled and a member has a pod. `None` if unknown.
+    users: ClusterUsers | None = None
     #: The existing Secrets that `secretRef` or `caSecretRef` names.
     provided_ca_secrets: Mapping[Side, Secret] = field(default_factory=dict)
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)

@@ -20,6 +20,8 @@ def available_condition(state: ClusterState, findings: Findings) -> ConditionSta
     responding = f"{members.responding_count} of {len(members.members)} members respond."
     if state.problems and not state.initialized:
         return _unavailable(Reason.INVALID_SPEC, "The cluster is not created until the spec is corrected.")
+    if findings.hibernation and members.quorum is not Quorum.HEALTHY:
+        return _unavailable(findings.hibernation.reason, findings.hibernation.message)
     if not state.desired.bootstrapped:
         return _unavailable(Reason.BOOTSTRAPPING, responding, "Clients get access when all members have joined.")
     if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
@@ -44,7 +46,7 @@ def available_condition(state: ClusterState, findings: Findings) -> ConditionSta
             return ConditionState("Available", "Unknown", reason, message)
 
 
-def _unavailable(reason: Reason, *messages: str | None) -> ConditionState:
+def _unavailable(reason: str, *messages: str | None) -> ConditionState:
     return ConditionState("Available", "False", reason, sentences(*messages))
 
 

@@ -29,6 +29,8 @@ def degraded_condition(state: ClusterState, findings: Findings, outcome: Outcome
             outcome.rejection.message if outcome.rejection else None,
             findings.certificate_request_problem,
         )
+    elif findings.hibernation:
+        other = _during_hibernation(state, findings, outcome.rejection, findings.hibernation)
     elif state.desired.bootstrapped:
         other = _after_bootstrap(state, findings, outcome.rejection)
     else:
@@ -43,7 +45,7 @@ def _degraded(reason: str, *messages: str | None) -> ConditionState:
     return ConditionState("Degraded", "True", reason, sentences(*messages))
 
 
-def _not_degraded(reason: Reason, message: str) -> ConditionState:
+def _not_degraded(reason: str, message: str) -> ConditionState:
     return ConditionState("Degraded", "False", reason, message)
 
 
@@ -59,6 +61,21 @@ def _before_bootstrap(state: ClusterState, findings: Findings, rejection: Proble
     if state.problems and not state.initialized:
         return _degraded(Reason.INVALID_SPEC, *state.problems)
     return _not_degraded(Reason.BOOTSTRAPPING, "The cluster is being created.")
+
+
+def _during_hibernation(
+    state: ClusterState, findings: Findings, rejection: Problem | None, hibernation: Problem
+) -> ConditionState:
+    """Report what keeps the pods from stopping or the members from resuming. A missing pod is not a problem."""
+    if findings.data_at_risk:
+        return _degraded(Reason.VOLUME_DELETED, findings.data_at_risk)
+    if problem := findings.hibernation_problem or rejection:
+        return _degraded(problem.reason, problem.message)
+    if not state.desired.is_hibernated and (problem := first_member_problem(state)):
+        return _degraded(problem.reason, problem.message)
+    if findings.certificate_request_problem:
+        return _degraded(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem)
+    return _check_cas(state, findings) or _not_degraded(hibernation.reason, hibernation.message)
 
 
 def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem | None) -> ConditionState:
@@ -106,6 +123,15 @@ def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem
 
 
 def _check_certificates(state: ClusterState, findings: Findings) -> ConditionState | None:
+    if cas := _check_cas(state, findings):
+        return cas
+    if findings.expiry_warning:
+        causes = (findings.certificate_request_problem, findings.stalled_rotation)
+        return _degraded(Reason.CERTIFICATE_EXPIRING, findings.expiry_warning, *causes)
+    return None
+
+
+def _check_cas(state: ClusterState, findings: Findings) -> ConditionState | None:
     if findings.lost_ca_secrets:
         return _degraded(
             Reason.CA_SECRET_LOST,
@@ -116,9 +142,6 @@ def _check_certificates(state: ClusterState, findings: Findings) -> ConditionSta
         is_usable = all(signing_ca(state.observed, state.desired, side) for side in tls_sides(state.desired))
         effect = "The members keep their current CA." if is_usable else "The current CA of the members has expired."
         return _degraded(Reason.INVALID_CA, *problems, effect)
-    if findings.expiry_warning:
-        causes = (findings.certificate_request_problem, findings.stalled_rotation)
-        return _degraded(Reason.CERTIFICATE_EXPIRING, findings.expiry_warning, *causes)
     return None
 
 

@@ -7,7 +7,7 @@ from typing import Literal
 
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.plan.common import steps
 from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
@@ -131,12 +131,13 @@ def _condition_event(old: Condition | None, new: Condition) -> Event | None:
         case "Available", "True":
             return Event(type="Normal", reason="Available", message=new.message)
         case "Available", _:
-            is_startup = old is None or new.reason in {
+            is_expected = old is None or new.reason in {
                 Reason.BOOTSTRAPPING,
                 Reason.CREATING_CLIENT_ACCESS,
                 Reason.STARTING,
+                *HIBERNATION_REASONS,
             }
-            return Event(type="Normal" if is_startup else "Warning", reason=new.reason, message=new.message)
+            return Event(type="Normal" if is_expected else "Warning", reason=new.reason, message=new.message)
         case "Degraded", "True":
             return Event(type="Warning", reason=new.reason, message=new.message)
         case "Degraded", "False" if new.reason in {Reason.MEMBERS_COLOCATED, Reason.QUOTA_NEARLY_FULL} or (
@@ -150,6 +151,6 @@ def _condition_event(old: Condition | None, new: Condition) -> Event | None:
             return Event(type="Normal", reason=new.reason, message=new.message)
         case "Progressing", "True" if new.reason == Reason.EXPANDING_VOLUMES:
             return Event(type="Normal", reason=new.reason, message=new.message)
-        case "Progressing", "False" if new.reason not in {Reason.RECONCILED, Reason.PAUSED}:
+        case "Progressing", "False" if new.reason not in {Reason.RECONCILED, Reason.PAUSED, Reason.HIBERNATED}:
             return Event(type="Warning", reason=new.reason, message=new.message)
     return None

@@ -18,7 +18,7 @@ def evaluate_operator_rollout(
 ) -> tuple[OperatorRollout | None, ConditionState]:
     """Return `status.operatorRollout` and the UpToDate condition."""
     cluster = state.observed.cluster
-    rollout = _unfinished_rollout(state, is_settled=phase == "Ready" and progressing.reason == Reason.RECONCILED)
+    rollout = _unfinished_rollout(state, is_settled=_is_settled(state, phase, progressing, degraded))
     if rollout is None and state.blocker is not None and state.is_blocked(Scope.EVERYTHING):
         return None, ConditionState(UP_TO_DATE, "Unknown", state.blocker.reason, state.blocker.message)
     if rollout is None:
@@ -26,6 +26,9 @@ def evaluate_operator_rollout(
     if is_skipped(cluster, rollout):
         message = f"The rollout is skipped. To allow it, remove the annotation {SKIP_ROLLOUT}."
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_SKIPPED, message)
+    if state.desired.hibernation is not None:
+        message = "The rollout waits until the cluster has resumed. Other clusters do not wait for it."
+        return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_DEFERRED, message)
     if rollout.started_at is None:
         if waiting := _check_start(state, rollout, turn, phase):
             return rollout, waiting
@@ -43,6 +46,17 @@ def evaluate_operator_rollout(
 
 def _outdated(reason: Reason, *messages: str) -> ConditionState:
     return ConditionState(UP_TO_DATE, "False", reason, sentences(*messages))
+
+
+def _is_settled(
+    state: ClusterState, phase: ClusterPhase, progressing: ConditionState, degraded: ConditionState
+) -> bool:
+    """A request to hibernate keeps the cluster from becoming Ready. That must not hold up the other clusters."""
+    if state.desired.is_hibernated:
+        return True
+    if progressing.reason in (Reason.HIBERNATION_BLOCKED, Reason.HIBERNATION_PENDING):
+        return degraded.status != "True"
+    return phase == "Ready" and progressing.reason == Reason.RECONCILED
 
 
 def _unfinished_rollout(state: ClusterState, *, is_settled: bool) -> OperatorRollout | None:

@@ -30,6 +30,7 @@ def progressing_condition(state: ClusterState, findings: Findings, outcome: Outc
     """
     condition = (
         _check_preconditions(state, findings, outcome)
+        or _check_hibernation(findings)
         or _check_data_operations(findings, outcome.plan)
         or _check_members(state, findings)
         or _check_active_operation(state, findings, outcome.plan)
@@ -43,7 +44,7 @@ def progressing_condition(state: ClusterState, findings: Findings, outcome: Outc
     return replace(condition, message=sentences(condition.message, rejection.message))
 
 
-def _progressing(reason: Reason, *messages: str | None) -> ConditionState:
+def _progressing(reason: str, *messages: str | None) -> ConditionState:
     return ConditionState("Progressing", "True", reason, sentences(*messages))
 
 
@@ -65,6 +66,13 @@ def _check_preconditions(state: ClusterState, findings: Findings, outcome: Outco
     if findings.members_await_issuer and findings.certificate_request_problem and not outcome.rejection:
         return _stopped(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem)
     return _stopped(outcome.error.reason, outcome.error.message) if outcome.error else None
+
+
+def _check_hibernation(findings: Findings) -> ConditionState | None:
+    if findings.hibernation is None:
+        return None
+    report = _stopped if findings.hibernation.reason == Reason.HIBERNATED else _progressing
+    return report(findings.hibernation.reason, findings.hibernation.message)
 
 
 def _check_data_operations(findings: Findings, plan: Plan) -> ConditionState | None:
@@ -125,6 +133,9 @@ def _check_unapplied_changes(state: ClusterState, findings: Findings) -> Conditi
         return _stopped(Reason.CHANGE_PENDING, *pending_changes(state, findings), advice)
     if problem := access_control_problem(state):
         return _stopped(Reason.ACCESS_CONTROL_BLOCKED, problem)
+    if blocker := findings.hibernation_blocker:
+        report = _progressing if blocker.transient else _stopped
+        return report(blocker.reason, blocker.message)
     problem = client_problems(state)
     return _stopped(Reason.CLIENT_SECRET_SYNC_FAILED, problem) if problem else None
 
@@ -146,12 +157,25 @@ def _describe_step(step: Step) -> tuple[str, ...]:
 
 def pending_changes(state: ClusterState, findings: Findings) -> tuple[str, ...]:
     """Describe each pending spec change and what it waits for."""
+    if state.desired.is_hibernated:
+        return _changes_after_resume(state, findings)
     messages = []
+    if findings.hibernation_blocker:
+        messages.append(f"spec.hibernation: {findings.hibernation_blocker.message}")
     if expansion := findings.expansion_problem or findings.expansion:
         messages.append(f"spec.storage.size: {sentences(expansion)}")
     if restart_paths := [path for path in state.pending if path != "spec.members"]:
         messages.append(f"{', '.join(restart_paths)}: {_describe_pending_restart(state, findings)}")
     return tuple(messages)
+
+
+def _changes_after_resume(state: ClusterState, findings: Findings) -> tuple[str, ...]:
+    paths = set(state.pending)
+    if state.observed.cluster.spec.members != len(state.desired.members):
+        paths.add("spec.members")
+    if findings.expansion or findings.expansion_problem:
+        paths.add("spec.storage.size")
+    return (f"{', '.join(sorted(paths))}: The change is applied after the cluster resumes.",) if paths else ()
 
 
 def _describe_pending_restart(state: ClusterState, findings: Findings) -> str:

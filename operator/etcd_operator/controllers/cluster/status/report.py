@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.recovery import RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import (
@@ -72,6 +72,8 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
     if operator_rollout and phase == "Ready":
         note = f"Its pods have not restarted for the operator upgrade yet ({up_to_date.reason})."
         ready = replace(ready, message=sentences(ready.message, note))
+    if findings.hibernation_blocker and findings.hibernation_blocker.message not in ready.message:
+        ready = replace(ready, message=sentences(ready.message, findings.hibernation_blocker.message))
     leader = members.leader
     voters = members.voter_count
     external = external_member_urls(observed, desired.client_scheme, [member.name for member in members.members])
@@ -95,6 +97,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         operator_rollout=operator_rollout,
         bootstrap=_bootstrap(state, findings),
         defragmentation=None if findings.defragmentation == DefragmentationStatus() else findings.defragmentation,
+        resumed_at=_resumed_at(state, available),
         quorum_lost=findings.new_quorum_loss if available.reason == Reason.QUORUM_LOST else findings.quorum_loss,
         recovery=_recovery(state),
         restore=_restore(state, findings.restore, outcome),
@@ -141,6 +144,13 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
 
 
+def _resumed_at(state: ClusterState, available: ConditionState) -> datetime | None:
+    previous = state.observed.cluster.status
+    if available.reason in HIBERNATION_REASONS:
+        return None
+    return state.observed.at if previous.is_down_for_hibernation else previous.resumed_at
+
+
 def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outcome) -> RestoreProgress | None:
     """Return the progress of the restore, with the rejected write or the member pod that blocks it."""
     if restore is None or restore.phase in ("Completed", "Failed", "RolledBack"):
@@ -177,6 +187,9 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _member_status(state: ClusterState, member: MemberState, findings: Findings, external: str | None) -> MemberStatus:
+    if state.desired.is_hibernated and member.pod is None:
+        member_id = state.desired.member_record(member.name).member_id
+        return MemberStatus(name=member.name, id=member_id or None, external=external, reason=Reason.HIBERNATED)
     report = member.report
     leader = state.membership.leader
     reason, message, run = member.unhealthy_reason, member.unhealthy_message, findings.defragmentation.run

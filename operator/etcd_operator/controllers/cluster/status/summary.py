@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import ClusterPhase
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.proxies import is_proxy_rolled_out
@@ -15,6 +15,9 @@ _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.STARTING: "Creating",
     Reason.CREATING_CLIENT_ACCESS: "Creating",
     Reason.RESTORING: "Restoring",
+    Reason.HIBERNATING: "Hibernating",
+    Reason.HIBERNATED: "Hibernated",
+    Reason.RESUMING: "Resuming",
     Reason.QUORUM_LOST: "QuorumLost",
     Reason.DATA_LOST: "QuorumLost",
     Reason.QUORUM_UNKNOWN: "Unknown",
@@ -54,6 +57,8 @@ def _summarize_outage(available: ConditionState, progressing: ConditionState, de
     phase = _OUTAGE_PHASES.get(available.reason, "Blocked")
     if phase == "Unknown" and degraded.reason in (Reason.ETCD_ACCESS_DENIED, Reason.CERTIFICATE_NOT_ISSUED):
         return phase, degraded
+    if available.reason in HIBERNATION_REASONS and degraded.status == "True":
+        return phase, degraded
     if phase not in ("Creating", "Blocked"):
         return phase, available
     if progressing.reason == Reason.PAUSED:
@@ -70,6 +75,8 @@ def _summarize_available(state: ClusterState, progressing: ConditionState, degra
         return "Paused", progressing
     if progressing.reason == Reason.RESTORING:
         return "Restoring", progressing
+    if progressing.reason in HIBERNATION_REASONS:
+        return _OUTAGE_PHASES[progressing.reason], degraded if degraded.status == "True" else progressing
     if _is_blocked(progressing) and degraded.reason != Reason.MEMBERS_UNHEALTHY:
         return "Blocked", progressing
     # Every scale-up passes through an even number of voters.
@@ -79,6 +86,8 @@ def _summarize_available(state: ClusterState, progressing: ConditionState, degra
         return "Scaling", progressing
     previous = state.observed.cluster.status
     phase: ClusterPhase = "Creating" if previous.phase == "Creating" else "Updating"
+    if previous.phase == "Resuming" and progressing.reason in (Reason.RECONCILING, Reason.RECONCILED):
+        phase = "Resuming"  # The proxies become ready after the members.
     # Routine work, such as renewing a certificate, does not interrupt the readiness of the same generation.
     was_ready = previous.phase == "Ready" and previous.observed_generation == state.observed.cluster.metadata.generation
     if progressing.status == "True" and not (was_ready and progressing.reason == Reason.RECONCILING):

@@ -15,6 +15,9 @@ from etcd_operator.core.timetable import Timetable
 MAX_FAILED_RUNS = 3
 #: Every schedule runs at least once in this period, except schedules for leap days.
 MAX_LOOKBACK = timedelta(days=366)
+#: How long the first backup after a hibernation may take. The allowed age of a backup does not start again at each
+#: resume, because a cluster that hibernates every night would then never have an overdue backup.
+CATCH_UP_PERIOD = timedelta(minutes=30)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,7 +36,7 @@ def run_not_started(message: str, *, transient: bool = True) -> Problem:
 def find_due_run(observed: Observation, timetable: Timetable) -> Run | Problem | None:
     """Return the run that is due, or None. If several runs were missed, only the latest is due."""
     spec, until = observed.schedule.spec, observed.at - observed.jitter
-    run_time = None if spec.suspend else timetable.last(_handled_until(observed), until)
+    run_time = None if observed.is_suspended else timetable.last(_handled_until(observed), until)
     if run_time is None:
         return None
     if spec.starting_deadline and (until - run_time).total_seconds() > spec.starting_deadline.total_seconds():
@@ -91,9 +94,17 @@ def too_old_at(observed: Observation, timetable: Timetable) -> datetime | None:
     return run_time
 
 
+def catch_up_deadline(observed: Observation) -> datetime | None:
+    """Return when an old backup becomes overdue after the cluster has resumed, or None unless that time is ahead."""
+    resumed_at = observed.cluster.resumed_at
+    if resumed_at is None or abs(observed.at - resumed_at) >= CATCH_UP_PERIOD:
+        return None
+    return resumed_at + CATCH_UP_PERIOD
+
+
 def next_run_time(observed: Observation, timetable: Timetable) -> datetime | None:
     """Return the scheduled time of the next run, or None if the schedule is suspended or has no more runs."""
-    if observed.schedule.spec.suspend:
+    if observed.is_suspended:
         return None
     return timetable.next(max(_handled_until(observed), observed.at - observed.jitter))
 
@@ -101,8 +112,7 @@ def next_run_time(observed: Observation, timetable: Timetable) -> datetime | Non
 def requeue_delay(observed: Observation, timetable: Timetable) -> float | None:
     """Return the seconds until the next run starts or the last backup becomes too old. None if neither is ahead."""
     run_time, stale_at = next_run_time(observed, timetable), too_old_at(observed, timetable)
-    deadlines = [
-        time for time in (run_time and run_time + observed.jitter, stale_at) if time is not None and time > observed.at
-    ]
+    times = (run_time and run_time + observed.jitter, stale_at, catch_up_deadline(observed))
+    deadlines = [time for time in times if time is not None and time > observed.at]
     # Add a margin so that the deadline has passed when the reconcile runs.
     return (min(deadlines) - observed.at).total_seconds() + 0.01 if deadlines else None

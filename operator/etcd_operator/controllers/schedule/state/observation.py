@@ -1,10 +1,11 @@
 """The observed state of an EtcdBackupSchedule, which is the only input to its rules and status."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
 from zlib import crc32
 
+from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.names import Manifest
 
@@ -64,6 +65,13 @@ class Observation:
     at: datetime
     #: The schedule's EtcdBackups, oldest first. See `sort_backups`.
     backups: tuple[BackupRecord, ...] = ()
+    #: The status of the EtcdCluster. It is empty if the cluster does not exist.
+    cluster: EtcdClusterStatus = field(default_factory=EtcdClusterStatus)
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether no run starts, at the user's request or because the cluster is hibernated."""
+        return self.schedule.spec.suspend or self.cluster.is_down_for_hibernation
 
     @property
     def jitter(self) -> timedelta:

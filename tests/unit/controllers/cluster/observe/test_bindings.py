@@ -11,7 +11,11 @@ from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, Resource
-from etcd_operator.controllers.cluster.observe.bindings import find_outdated_bindings, list_etcd_server_urls
+from etcd_operator.controllers.cluster.observe.bindings import (
+    find_active_bindings,
+    find_outdated_bindings,
+    list_etcd_server_urls,
+)
 from etcd_operator.controllers.cluster.state.observation import Objects
 from etcd_operator.core.apiserver.identity import client_secret_of
 from etcd_operator.core.kube.names import Manifest
@@ -144,3 +148,22 @@ def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -
         raise kind(status=0, reason="x", message="no", details={}, request="list")
 
     assert asyncio.run(list_etcd_server_urls(without_watch(refused), ("ns", "other"), CLUSTER, refresh=True)) is None
+
+
+@pytest.mark.parametrize(
+    ("found", "is_active"),
+    [
+        pytest.param(binding(arguments=["--x"], readyInstances="0/2"), True, id="not ready"),
+        pytest.param(binding(arguments=["--x"], readyInstances="0/0"), False, id="scaled to zero"),
+        pytest.param(binding(arguments=["--x"], readyInstances="0/0", instances=[{}]), True, id="a pod is left"),
+        pytest.param(binding("nodes", arguments=["--x"], readyInstances="0/0"), True, id="nodes unknown"),
+        pytest.param(binding("manual", arguments=["--x"]), True, id="manual"),
+        pytest.param(binding(readyInstances="0/2"), False, id="never configured"),
+    ],
+)
+def test_binding_is_active_unless_its_api_servers_are_known_to_be_stopped(found: Manifest, is_active: bool) -> None:
+    async def list_objects(resource: Resource, namespace: str | None, **options: Any) -> list[Manifest]:
+        return [found] if namespace in (None, "ns") else []
+
+    active = asyncio.run(find_active_bindings(without_watch(list_objects), (), CLUSTER, refresh=True))
+    assert bool(active) == is_active

@@ -54,6 +54,11 @@ class Findings:
     memory_data_loss: str | None
     is_all_data_lost: bool
 
+    # Hibernation. `hibernation` has the reason and message of its current state.
+    hibernation: Problem | None
+    hibernation_blocker: Problem | None
+    hibernation_problem: Problem | None
+
     # Quorum loss and recovery. `new_quorum_loss` replaces `quorum_loss` if the Available condition reports a loss.
     quorum_loss: QuorumLost | None
     new_quorum_loss: QuorumLost | None

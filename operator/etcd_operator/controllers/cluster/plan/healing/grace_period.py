@@ -111,6 +111,8 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     """
     if state.observed.cluster.spec.paused or member.foreign or state.membership.has_corruption_alarm:
         return None
+    if state.desired.hibernation is not None:
+        return None  # The members are stopped, or have their own grace period to start.
     if member.placement.is_unavailable:
         return Remediation.REPLACE
     if member.is_defragmenting:

@@ -39,6 +39,8 @@ def _operation_blocker(state: ClusterState) -> str | None:
     desired = state.desired
     if state.observed.cluster.spec.paused:
         return "The cluster is paused."
+    if desired.is_hibernated:
+        return "The cluster is hibernated."
     if state.is_blocked(Scope.EVERYTHING) or state.proof.conflicts or not desired.bootstrapped:
         return "The operator cannot make changes yet."
     is_restoring = desired.restore is not None and desired.restore.phase != "Failed"

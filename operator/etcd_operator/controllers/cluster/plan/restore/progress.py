@@ -124,6 +124,8 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         return failed
     if desired.restore is None or desired.restore.id != request.id:
         message = f"Waiting for EtcdCluster {desired.names.name} to finish its current operation."
+        if desired.is_hibernated:
+            message = f"Waiting because EtcdCluster {desired.names.name} is hibernated."
         if state.observed.cluster.spec.paused:
             message = f"Waiting because spec.paused is true in EtcdCluster {desired.names.name}."
         return _build_progress(state, request.id, "RollingBack" if request.rollback else "Staging", message)

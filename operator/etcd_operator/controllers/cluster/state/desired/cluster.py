@@ -8,6 +8,7 @@ from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
 from etcd_operator.controllers.cluster.state.desired.access import compaction_problems, initial_access_record
 from etcd_operator.controllers.cluster.state.desired.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
@@ -91,6 +92,7 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
         bootstrap_id=bootstrap_id,
         cluster_id=evidence.cluster_id,
         recorded_at=evidence.recorded_at,
+        hibernation=cluster_record.hibernation if cluster_record else _initial_hibernation(observed),
         recovery=recovery if evidence.cluster_id else None,
         restore=restore,
         restored=restored,
@@ -114,6 +116,12 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     desired = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
     desired = _with_rollout_target(observed, with_downgraded_log_version(observed, desired))
     return replace(desired, template_revision=_template_revision(observed, desired))
+
+
+def _initial_hibernation(observed: Observation) -> Hibernation | None:
+    """Keep a cluster without a record from starting members that it would only stop again."""
+    is_requested = observed.cluster.spec.hibernation != "Disabled"
+    return Hibernation(phase="Hibernated") if is_requested and not observed.objects.pods else None
 
 
 def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:

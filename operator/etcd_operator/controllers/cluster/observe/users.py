@@ -1,0 +1,38 @@
+"""Finds the API servers and the backups that a hibernation of the cluster would interrupt."""
+
+from collections.abc import Sequence
+
+import structlog
+
+from etcd_operator.clients.kube.cache import Reader, WatchCache
+from etcd_operator.clients.kube.errors import KubeError
+from etcd_operator.clients.kube.resources import ETCDBACKUPS
+from etcd_operator.controllers.cluster.observe.bindings import find_active_bindings
+from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.state.observation import ClusterUsers
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import KubeObject
+
+log = structlog.get_logger(__name__)
+
+
+async def read_users(
+    kube: Reader, cache: WatchCache, watch_namespaces: Sequence[str], live: ObservedObjects, *, refresh: bool
+) -> ClusterUsers | None:
+    """Return the users of a cluster that waits to hibernate. `None` means that they are not needed or are unknown."""
+    if live.cluster.spec.hibernation != "Enabled" or not live.objects.pods:
+        return None
+
+    def name_if_running(raw: Manifest) -> str | None:
+        backup = KubeObject(raw)
+        # A backup in the phase Pending waits for the user. One without a phase is about to start.
+        is_running = backup.status.get("phase") in (None, "Running") and not backup.is_terminating
+        return backup.name if is_running and backup.spec["clusterRef"]["name"] == live.names.name else None
+
+    try:
+        bindings = await find_active_bindings(cache, watch_namespaces, live.raw, refresh=refresh)
+        backups = await (kube if refresh else cache).scan(ETCDBACKUPS, live.names.namespace, name_if_running)
+    except KubeError as error:
+        log.warning("cluster.users_list_failed", error=str(error))
+        return None
+    return ClusterUsers(bindings=bindings, backups=tuple(sorted(backups)))

@@ -1,0 +1,206 @@
+"""Stops all pods of a cluster, and starts them again on the same volumes.
+
+Each state is recorded on the ConfigMap and the StatefulSet before its work begins:
+
+- Hibernated: The StatefulSet has no replicas, and the proxy has no Deployment. Only the rules that need no member run.
+  Certificates are therefore still renewed. The preconditions are not checked again.
+- Resuming: The members start with the spec that they had. A member is not replaced for being slow, and a missing quorum
+  is not a loss yet. The record is removed when the members are healthy, or after the grace period.
+
+etcd takes no part in this. For the members, it is the same as a restart of all pods.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.plan.common.shutdown import (
+    describe_pending_shutdown,
+    describe_stopping_pod,
+    record_desired_state,
+)
+from etcd_operator.controllers.cluster.plan.common.steps import Plan
+from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import defragmentation_status
+from etcd_operator.controllers.cluster.plan.membership.changes import describe_membership_change
+from etcd_operator.controllers.cluster.plan.membership.data_loss import deleted_claim
+from etcd_operator.controllers.cluster.plan.recovery.preconditions import is_recovering_quorum, missing_data_reason
+from etcd_operator.controllers.cluster.plan.rollout import describe_rolling_restart
+from etcd_operator.controllers.cluster.plan.storage.expansion import describe_expansion
+from etcd_operator.controllers.cluster.resources.records import Hibernation
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
+from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import Problem, sentences
+
+#: How long the members may take to start. A cluster autoscaler may first have to create their nodes.
+RESUME_GRACE_PERIOD = timedelta(minutes=5)
+#: How long a pod may outlast its termination grace period before the status reports it.
+STOP_GRACE_PERIOD = timedelta(seconds=60)
+#: Tenants can create any number of bindings and backups, and the size of a status is limited.
+MAX_REPORTED_NAMES = 10
+_FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
+
+
+def hibernate(state: ClusterState) -> Plan | None:
+    """Record the hibernation. This rule runs after all rules that change members or their records."""
+    if not _is_requested(state) or hibernation_blocker(state):
+        return None
+    reason = f"Stopping all pods because spec.hibernation is {state.observed.cluster.spec.hibernation}."
+    return _record(state, Hibernation(phase="Hibernated"), reason)
+
+
+def resume(state: ClusterState) -> Plan | None:
+    """Record the start of a resume, the start of its grace period, or its end."""
+    record, observed = state.desired.hibernation, state.observed
+    if record is None:
+        return None
+    if record.phase == "Hibernated":
+        if observed.cluster.spec.hibernation != "Disabled":
+            return None
+        resuming = Hibernation(phase="Resuming") if state.desired.bootstrapped else None
+        return _record(state, resuming, "Starting the members because spec.hibernation is Disabled.")
+    if state.membership.confirmed and not state.membership.unhealthy:
+        return _record(state, None, "The members have resumed.")
+    if _lacks_data_for_quorum(state):
+        return _record(state, None, "The cluster cannot resume, because too few members have their data.")
+    if record.started_at and observed.at - parse_timestamp(record.started_at) >= RESUME_GRACE_PERIOD:
+        return _record(state, None, f"Not all members have resumed within {RESUME_GRACE_PERIOD.seconds // 60} minutes.")
+    if not record.started_at and observed.objects.replicas(observed.names):
+        # The members may have waited for a certificate or for the operator. That time does not count.
+        return _record(state, replace(record, started_at=timestamp(observed.at)), "The members are starting.")
+    return None
+
+
+def _record(state: ClusterState, hibernation: Hibernation | None, reason: str) -> Plan:
+    return record_desired_state(replace(state.desired, hibernation=hibernation), reason)
+
+
+def _is_requested(state: ClusterState) -> bool:
+    return state.observed.cluster.spec.hibernation != "Disabled" and not state.desired.is_hibernated
+
+
+def hibernation_blocker(state: ClusterState) -> Problem | None:
+    """Return why a requested hibernation does not begin, or `None`. A transient problem ends without the user."""
+    if not _is_requested(state):
+        return None
+    if risk := _describe_data_risk(state):
+        return _blocked(risk)
+    is_forced, users = state.observed.cluster.spec.hibernation == "Forced", state.observed.users
+    if not is_forced and users is not None and users.bindings:
+        return _blocked(
+            f"The API servers of ApiServerBinding {_join(users.bindings)} use it.",
+            "Scale them to 0, or stop them and delete the bindings.",
+            _FORCE_HINT,
+        )
+    if operation := _unfinished_operation(state):
+        return _pending(f"The cluster hibernates after the {operation}.")
+    if is_forced:
+        return None
+    if not state.membership.confirmed or state.membership.unhealthy:
+        # A volume can be lost while the cluster is hibernated. The remaining members must then have all data.
+        return _pending("The cluster hibernates when all members are healthy.", _FORCE_HINT)
+    if users is None:
+        return _blocked("The operator cannot list its ApiServerBindings or EtcdBackups. See its log.", _FORCE_HINT)
+    if users.backups:
+        return _pending(f"The cluster hibernates after EtcdBackup {_join(users.backups)} has finished.")
+    return None
+
+
+def _blocked(*messages: str) -> Problem:
+    return Problem(reason=Reason.HIBERNATION_BLOCKED, message=sentences("The cluster cannot hibernate.", *messages))
+
+
+def _pending(*messages: str) -> Problem:
+    return Problem(reason=Reason.HIBERNATION_PENDING, message=sentences(*messages), transient=True)
+
+
+def _join(names: tuple[str, ...]) -> str:
+    omitted = len(names) - MAX_REPORTED_NAMES
+    return ", ".join(names[:MAX_REPORTED_NAMES]) + (f" and {omitted} more" if omitted > 0 else "")
+
+
+def _describe_data_risk(state: ClusterState) -> str | None:
+    """Describe why the members would lose data, or might not start again, if their pods were deleted."""
+    if state.desired.in_memory:
+        return "Its data is in memory and would be lost. Set spec.hibernation to Disabled."
+    if state.blocker is not None:
+        return f"Resolve the problem that the reason {state.blocker.reason} reports."
+    for member in state.membership.members:
+        if claim := deleted_claim(state, member):
+            return f"PersistentVolumeClaim {claim} was deleted, so member {member.name} must be replaced first."
+    return None
+
+
+def _unfinished_operation(state: ClusterState) -> str | None:
+    """Name the operation in progress. The members resume from one pod template, so they must be in the same state."""
+    desired = state.desired
+    is_staging = desired.restore is not None and desired.restore.phase != "Failed"
+    is_verifying = desired.restored is not None and desired.restored.phase not in ("Completed", "Failed")
+    defragmentation = defragmentation_status(state).run
+    operations = {
+        "bootstrap": not desired.bootstrapped,
+        "restore": is_staging or is_verifying,
+        "quorum recovery": is_recovering_quorum(state),
+        "volume expansion": describe_expansion(state),
+        "membership change": describe_membership_change(state),
+        "CA rotation": state.rotating_ca,
+        "downgrade": requested_downgrade(state.observed, desired),
+        "rolling restart": desired.is_rolling_out or describe_rolling_restart(state),
+        "defragmentation": defragmentation is not None and defragmentation.phase == "Running",
+    }
+    return next((name for name, is_active in operations.items() if is_active), None)
+
+
+def describe_hibernation(state: ClusterState) -> Problem | None:
+    """Return the reason Hibernating, Hibernated or Resuming with its message, or `None` in any other state."""
+    if state.desired.hibernation is None:
+        return None
+    if not state.desired.is_hibernated:
+        return Problem(reason=Reason.RESUMING, message="The members are starting after hibernation.")
+    if shutdown := _describe_shutdown(state):
+        return Problem(reason=Reason.HIBERNATING, message=f"The cluster is stopping for hibernation. {shutdown}")
+    data = "The volumes keep the data." if state.desired.bootstrapped else "It has not been bootstrapped yet."
+    spec = state.observed.cluster.spec
+    advice = "To resume, set spec.hibernation to Disabled" + (" and spec.paused to false." if spec.paused else ".")
+    return Problem(reason=Reason.HIBERNATED, message=f"The cluster is hibernated. {data} {advice}")
+
+
+def _pods(state: ClusterState) -> list[Pod]:
+    """Return the pods of members, proxies and helpers, except those whose containers have ended for good."""
+    objects = state.observed.objects
+    return [*objects.pods.values(), *(pod for pod in objects.other_pods.values() if not pod.is_finished)]
+
+
+def _describe_shutdown(state: ClusterState) -> str | None:
+    names, objects = state.desired.names, state.observed.objects
+    if objects.replicas(names) or names.proxy in objects.deployments:
+        return "Waiting for the operator to scale down the members and the proxies."
+    return describe_pending_shutdown(state, _pods(state)[:1])
+
+
+def hibernation_problem(state: ClusterState) -> Problem | None:
+    """Return the problem with a volume or a pod that needs attention while the cluster is hibernated, or `None`."""
+    if not state.desired.is_hibernated:
+        return None
+    if lost := _lost_volumes(state):
+        effect = "The operator replaces such a member after the cluster has resumed."
+        if _lacks_data_for_quorum(state):
+            effect = "The cluster will resume without a quorum. Then recover from a member or restore a backup."
+        return Problem(reason=Reason.VOLUME_DELETED, message=sentences(*lost, effect))
+    for pod in _pods(state):
+        if pod.deleted_at is not None and state.observed.at - pod.deleted_at >= STOP_GRACE_PERIOD:
+            return Problem(reason=Reason.POD_TERMINATING, message=describe_stopping_pod(state, pod))
+    return None
+
+
+def _lost_volumes(state: ClusterState) -> list[str]:
+    """Describe each voter that is proven to have no data."""
+    voters = state.membership.voters if state.desired.bootstrapped else ()
+    return [
+        f"Member {voter.name} has no data. {cause}" for voter in voters if (cause := missing_data_reason(state, voter))
+    ]
+
+
+def _lacks_data_for_quorum(state: ClusterState) -> bool:
+    return state.membership.voter_count - len(_lost_volumes(state)) < state.membership.quorum_size

@@ -1,0 +1,449 @@
+"""A hibernated cluster has no pods, and resumes with the same identity and data."""
+
+from collections.abc import Callable, Iterator
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.controllers.cluster.plan.hibernation import RESUME_GRACE_PERIOD
+from etcd_operator.core.kube.names import DEFRAGMENT, ROTATE_PEER, Manifest
+from etcd_operator.core.pki.inspection import inspect
+from model.scenarios.builders import MEMORY, condition, inject_fault_at, run, spec, steady_cluster
+from model.simulator.operator import KEY, Fault, fault_positions
+from model.simulator.world import CLAIM, World
+from support.fakes.upgrades import change_member_pod
+from support.manifests import secret_data
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    created = steady_cluster()
+    yield created
+    created.close()
+
+
+def status(world: World) -> Manifest:
+    return dict((world.cluster or {}).get("status") or {})
+
+
+def change(world: World, **fields: object) -> None:
+    """Replace top-level fields of the spec."""
+    current = world.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
+    world.apply(EtcdClusterSpec.model_validate(current | fields))
+
+
+def run_to(world: World, phase: str, fault: Fault | None = None) -> list[str]:
+    """Reconcile until the cluster has this phase and is idle. Return the phases on the way, without repetitions."""
+    phases: list[str] = []
+    for _ in range(300):
+        writes = world.reconcile({1: fault} if fault else None)
+        current = status(world).get("phase")
+        if current and current not in phases[-1:]:
+            phases.append(current)
+        if current == phase and not writes:
+            return phases
+        world.tick()
+    raise AssertionError(f"the phase {phase} was not reached: {status(world)}")
+
+
+def hibernate(world: World, mode: str = "Enabled") -> list[str]:
+    change(world, hibernation=mode)
+    phases = run_to(world, "Hibernated")
+    assert not world.store.all("Pod")
+    return phases
+
+
+def resume(world: World) -> list[str]:
+    change(world, hibernation="Disabled")
+    phases = run_to(world, "Ready")
+    world.settle()
+    assert world.write()
+    return phases
+
+
+def identity(world: World) -> tuple[str, set[int], set[str]]:
+    claims = {claim["metadata"]["uid"] for claim in world.store.all(CLAIM)}
+    return world.cluster_id, set(world.membership.voters), claims
+
+
+def warnings(world: World) -> list[str]:
+    return [event for event in world.operator.events if event.startswith("Warning")]
+
+
+def bind_api_server(world: World) -> None:
+    binding = {
+        "apiVersion": "externaletcd.io/v1alpha1",
+        "kind": "ApiServerBinding",
+        "metadata": {"name": "api", "namespace": "ns"},
+        "spec": {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": "api"}}},
+    }
+    world.store.create(binding)
+    world.edit("ApiServerBinding", "api", {"status": {"arguments": ["--etcd-servers=x"], "readyInstances": "1/1"}})
+
+
+@pytest.mark.parametrize(
+    "fields", [{"members": 1}, {"tls": True, "accessControl": {"enabled": True}}], ids=["one", "access control"]
+)
+def test_cluster_resumes_with_its_identity_and_data(fields: dict[str, Any]) -> None:
+    world = steady_cluster(**fields)
+    before, writes = identity(world), set(world.acknowledged)
+    world.operator.events.clear()
+    assert hibernate(world)[-2:] == ["Hibernating", "Hibernated"]
+    reported = {entry["type"]: (entry["status"], entry["reason"]) for entry in status(world)["conditions"]}
+    for type_ in ("Ready", "Available", "Progressing", "Degraded"):
+        assert reported[type_] == ("False", "Hibernated")
+    assert {member["reason"] for member in status(world)["members"]} == {"Hibernated"}
+    assert not {"quorumLost", "resumedAt"} & status(world).keys()
+
+    assert resume(world)[-2:] == ["Resuming", "Ready"]
+    assert identity(world) == before
+    assert writes < world.acknowledged
+    assert "resumedAt" in status(world)
+    assert not warnings(world)
+    assert {"Normal Hibernated", "Normal Resuming"} <= {event.partition(":")[0] for event in world.operator.events}
+    world.close()
+
+
+def test_hibernation_survives_a_crash_after_every_write(world: World) -> None:
+    before = identity(world)
+    change(world, hibernation="Enabled")
+    phases = run_to(world, "Hibernated", "crash after")
+    assert not world.store.all("Pod")
+    change(world, hibernation="Disabled")
+    phases += run_to(world, "Ready", "crash after")
+    world.settle()
+    assert identity(world) == before
+    assert set(phases) <= {"Ready", "Hibernating", "Hibernated", "Resuming"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["crash after", "fail after", "between"])
+@pytest.mark.parametrize("mode", ["Enabled", "Disabled"])
+def test_request_can_be_reversed_after_a_fault_at_any_write(world: World, fault: Fault, mode: str) -> None:
+    before = identity(world)
+    for nth in fault_positions(fault):
+        if mode == "Disabled":
+            hibernate(world)
+        change(world, hibernation=mode)
+        reached = inject_fault_at(world, nth, fault)
+        if mode == "Disabled":
+            hibernate(world)
+        resume(world)
+        assert identity(world) == before
+        if not reached:
+            assert nth > 3
+            return
+
+
+def test_hibernated_cluster_costs_no_requests_and_is_polled_like_a_ready_one(world: World) -> None:
+    hibernate(world)
+    run(world, 2)
+    for _ in range(3):
+        world.tick(3600)
+        assert (world.reconcile(), world.operator.kube.reads) == ([], 0)
+    assert world.operator.result.priority.name == "BACKGROUND"
+
+
+def test_bound_api_server_blocks_hibernation_until_it_is_scaled_to_zero(world: World) -> None:
+    bind_api_server(world)
+    change(world, hibernation="Enabled")
+    run(world, 5)
+    assert (status(world)["phase"], condition(world, "Ready")["reason"]) == ("Blocked", "HibernationBlocked")
+    assert "ns/api" in status(world)["message"]
+    assert world.operator.dependents("ApiServerBinding", "api") == [KEY]
+
+    world.wipe("a-1")
+    world.settle()  # A refused request does not stop healing.
+    assert world.write()
+    world.edit("ApiServerBinding", "api", {"status": {"readyInstances": "0/0"}})
+    run_to(world, "Hibernated")
+
+
+def test_forced_hibernation_ignores_api_servers_and_backups(world: World) -> None:
+    bind_api_server(world)
+    world.set_backup_status("b", phase="Running")
+    hibernate(world, "Forced")
+    change(world, hibernation="Enabled")
+    run(world, 5)
+    assert status(world)["phase"] == "Hibernated"
+
+
+def test_running_backup_finishes_first(world: World) -> None:
+    world.set_backup_status("b", phase="Running")
+    change(world, hibernation="Enabled")
+    run(world, 5)
+    assert condition(world, "Progressing")["reason"] == "HibernationPending"
+    assert world.write()
+    world.set_backup_status("b", phase="Completed")
+    run_to(world, "Hibernated")
+
+
+def restore(world: World) -> None:
+    world.back_up("old")
+    world.request_restore("r", "old")
+
+
+def rotate_ca(world: World) -> None:
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {ROTATE_PEER: "now"}}})
+
+
+OPERATIONS: dict[str, Callable[[World], None]] = {
+    "membership change": lambda world: change(world, members=5),
+    "rolling restart": lambda world: change(world, options={"snapshotCount": 5}),
+    "volume expansion": lambda world: change(world, storage={"size": "9Gi"}),
+    "downgrade": lambda world: change(world, version="3.6.16", allowDowngradeTo="3.6"),
+    "restore": restore,
+    "CA rotation": rotate_ca,
+    "defragmentation": lambda world: world.edit("EtcdCluster", "a", {"metadata": {"annotations": {DEFRAGMENT: "1"}}}),
+}
+
+
+@pytest.mark.sampled(every=2)
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_operation_in_progress_finishes_first(name: str) -> None:
+    world = steady_cluster(tls=name == "CA rotation")
+    OPERATIONS[name](world)
+    run(world, 1)
+    change(world, hibernation="Forced")
+    run(world, 1)
+    assert f"hibernates after the {name}" in status(world)["message"]
+    run_to(world, "Hibernated")
+    before = identity(world)
+    assert not status(world).get("pendingChanges")
+    assert world.restore.get("phase") in (None, "Completed")
+    assert resume(world) == ["Hibernated", "Resuming", "Ready"]  # No work is left.
+    assert identity(world) == before
+    world.close()
+
+
+def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
+    world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
+    world.delete("Pod", "a-0")
+    world.delete("Pod", "a-1")
+    change(world, hibernation="Enabled")
+    run(world, 10)
+    assert status(world)["phase"] == "QuorumLost"
+    assert "set spec.hibernation to Forced" in status(world)["message"]
+
+    hibernate(world, "Forced")
+    change(world, recovery={"forceFrom": "a-2", "acceptDataLoss": True})
+    world.kubernetes.nodes.unschedulable.clear()
+    resume(world)
+    assert not world.forced_members
+
+
+@pytest.mark.parametrize("in_memory", [False, True], ids=["deleted claim", "in memory"])
+def test_pod_with_the_only_copy_of_the_data_is_never_stopped(in_memory: bool) -> None:
+    world = steady_cluster(storage=MEMORY) if in_memory else steady_cluster(members=1)
+    world.lose_claim("a-0", with_pod=False)
+    change(world, hibernation="Forced")
+    run(world, 10)
+    assert "cannot hibernate" in status(world)["message"]
+    assert world.write()
+    world.close()
+
+
+def test_cluster_that_is_created_hibernated_bootstraps_when_it_resumes() -> None:
+    world = World()
+    world.kubernetes.admits = lambda pod: pytest.fail("a pod was created")
+    world.apply(spec(tls=True, hibernation="Enabled"))
+    run_to(world, "Hibernated")
+    change(world, members=1)
+    run(world, 3)
+    assert not world.store.all(CLAIM)
+    assert "bootstrap" not in status(world)
+    world.kubernetes.admits = lambda pod: True
+    assert resume(world)[-2:] == ["Creating", "Ready"]
+    assert not warnings(world)
+    world.close()
+
+
+@pytest.mark.slow
+def test_spec_changes_wait_until_the_cluster_has_resumed() -> None:
+    world = steady_cluster(version="3.6.16")
+    cluster_id = world.cluster_id
+    hibernate(world)
+    change(world, members=5, version="3.7.3", storage={"size": "9Gi"})
+    assert run(world, 5) == ["apply status"]
+    assert status(world)["pendingChanges"] == [
+        "spec.members, spec.storage.size, spec.version: The change is applied after the cluster resumes."
+    ]
+    change(world, hibernation="Disabled")
+    run(world, 20, until=lambda: len(world.etcd.processes) == 3)
+    assert {process.version for process in world.etcd.processes.values()} == {"3.6.16"}
+    world.settle()
+    assert world.cluster_id == cluster_id
+    world.close()
+
+
+def test_restore_request_waits_until_the_cluster_has_resumed(world: World) -> None:
+    world.back_up("old")
+    hibernate(world)
+    world.request_restore("r", "old")
+    run(world, 5)
+    assert "is hibernated" in world.restore["message"]
+    assert not world.store.all("Pod")
+    resume(world)
+    assert world.restore["phase"] == "Completed"
+
+
+@pytest.mark.parametrize("days", [100, 3660], ids=["certificates", "CAs"])
+@pytest.mark.parametrize("operator_runs", [True, False])
+def test_expired_certificates_are_replaced_before_a_member_starts(days: int, operator_runs: bool) -> None:
+    def has_valid_certificates(_: object = None) -> bool:
+        secrets = (secret_data(world.store.get("Secret", name) or {}) for name in ("a-peer", "a-server"))
+        return all(inspect(data[key]).not_after > world.now for data in secrets for key in ("tls.crt", "ca.crt"))
+
+    world = steady_cluster(tls=True)
+    before = identity(world)
+    hibernate(world)
+    world.now += timedelta(days=days)
+    world.operator.restart()
+    assert not has_valid_certificates()
+    if operator_runs:
+        run(world, 8)
+        assert has_valid_certificates()
+        assert (status(world)["phase"], condition(world, "Degraded")["status"]) == ("Hibernated", "False")
+    world.kubernetes.admits = lambda pod: has_valid_certificates() or pytest.fail("a pod got an expired certificate")
+    resume(world)
+    assert identity(world) == before
+    world.close()
+
+
+def test_member_whose_node_is_missing_is_replaced_only_after_the_grace_period(world: World) -> None:
+    change(world, healing={"replaceAfter": "30s"})
+    hibernate(world)
+    voters = set(world.membership.voters)
+    world.lose_node("a-2")
+    change(world, hibernation="Disabled")
+    for _ in range(20):
+        run(world, 1)
+        world.tick(10)
+    assert set(world.membership.voters) == voters
+    assert (status(world)["phase"], condition(world, "Available")["status"]) == ("Resuming", "True")
+    world.tick(RESUME_GRACE_PERIOD.total_seconds())
+    world.settle()
+    assert len(voters - set(world.membership.voters)) == 1
+
+
+def test_quorum_loss_is_reported_after_a_grace_period_that_starts_with_the_pods(world: World) -> None:
+    hibernate(world)
+    world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
+    change(world, hibernation="Disabled")
+    world.reconcile({1: "crash after"})
+    world.tick(3600)
+    run(world, 10)
+    assert status(world)["phase"] == "Resuming"
+    assert "quorumLost" not in status(world)
+    world.tick(RESUME_GRACE_PERIOD.total_seconds())
+    run(world, 5)
+    assert status(world)["phase"] == "QuorumLost"
+
+
+def test_lost_volume_is_reported_and_its_member_is_replaced_after_the_resume(world: World) -> None:
+    cluster_id = world.cluster_id
+    hibernate(world)
+    world.lose_claim("a-1")
+    run(world, 3)
+    degraded = condition(world, "Degraded")
+    assert (status(world)["phase"], degraded["status"], degraded["reason"]) == ("Hibernated", "True", "VolumeDeleted")
+    assert "QuorumLost" not in resume(world)
+    assert world.cluster_id == cluster_id
+
+
+def test_quorum_recovery_is_possible_after_most_volumes_were_lost(world: World) -> None:
+    hibernate(world)
+    world.lose_claim("a-0")
+    world.lose_claim("a-1")
+    run(world, 3)
+    assert "without a quorum" in status(world)["message"]
+    change(world, hibernation="Disabled")
+    run(world, 20)
+    assert status(world)["phase"] == "QuorumLost"
+    change(world, recovery={"forceFrom": "a-2", "acceptDataLoss": True})
+    run_to(world, "Ready")
+    assert world.forced_members
+
+
+def test_recreated_cluster_stays_hibernated_on_its_retained_volumes(world: World) -> None:
+    before = identity(world)
+    hibernate(world)
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    world.kubernetes.admits = lambda pod: pytest.fail("a pod was created")
+    world.apply(spec(hibernation="Enabled"))
+    run_to(world, "Hibernated")
+    assert status(world)["clusterID"] == before[0]
+    world.kubernetes.admits = lambda pod: True
+    resume(world)
+    assert identity(world) == before
+
+
+@pytest.mark.parametrize(("first", "last", "claims"), [("Retain", "Delete", 0), ("Delete", "Retain", 3)])
+def test_deletion_follows_the_policy_that_was_set_during_hibernation(first: str, last: str, claims: int) -> None:
+    world = steady_cluster(storage={"deletionPolicy": first})
+    hibernate(world)
+    change(world, storage={"deletionPolicy": last})
+    run(world, 3)
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    assert len(world.store.all(CLAIM)) == claims
+    world.close()
+
+
+def test_drift_does_not_wake_the_cluster(world: World) -> None:
+    hibernate(world)
+    world.delete("ConfigMap", "a-config")
+    world.delete("StatefulSet", "a")
+    run(world, 5)
+    assert not world.store.all("Pod")
+    world.edit("StatefulSet", "a", {"spec": {"replicas": 3}})
+    world.tick()
+    run_to(world, "Hibernated")
+    assert not world.store.all("Pod")
+    resume(world)
+
+
+def test_pod_on_a_failed_node_is_reported(world: World) -> None:
+    world.kubernetes.fail_node((world.store.get("Pod", "a-2") or {})["spec"]["nodeName"])
+    change(world, hibernation="Forced")
+    run(world, 5)
+    world.tick(120)
+    run(world, 1)
+    assert (status(world)["phase"], condition(world, "Degraded")["reason"]) == ("Hibernating", "PodTerminating")
+
+
+def test_rejected_scale_down_is_reported_and_the_cluster_stays_available(world: World) -> None:
+    world.operator.kube.denied["apply StatefulSet"] = Forbidden(status=403, reason="Forbidden", message="denied")
+    change(world, hibernation="Enabled")
+    run(world, 5)
+    assert (status(world)["phase"], condition(world, "Degraded")["reason"]) == ("Blocked", "Forbidden")
+    assert condition(world, "Available")["status"] == "True"
+
+
+def test_operator_rollout_waits_for_the_resume(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    hibernate(world)
+    change_member_pod(monkeypatch)
+    world.operator.restart()
+    assert run(world, 5) == ["apply status"]
+    assert condition(world, "UpToDate")["reason"] == "RolloutDeferred"
+    resume(world)
+    assert condition(world, "UpToDate")["reason"] == "TemplatesCurrent"
+
+
+@pytest.mark.parametrize("is_bound", [False, True])
+def test_request_during_an_operator_rollout_does_not_hold_up_other_clusters(
+    world: World, monkeypatch: pytest.MonkeyPatch, is_bound: bool
+) -> None:
+    if is_bound:
+        bind_api_server(world)
+    change_member_pod(monkeypatch)
+    world.operator.restart()
+    run(world, 10, until=lambda: "startedAt" in status(world).get("operatorRollout", {}))
+    change(world, hibernation="Enabled")
+    run_to(world, "Blocked" if is_bound else "Hibernated")
+    assert "operatorRollout" not in status(world)
+    assert not [event for event in warnings(world) if "RolloutFailed" in event]
