@@ -136,7 +136,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=THEIRS)
     for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
         yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
-    yield "Secret b-client", with_cluster_spec(clients=[{"name": "web", "namespaces": ["home"]}])
+    yield "Secret b-client", with_cluster_spec(clients=[{"name": "web"}])
     yield "Secret b-client", with_cluster_spec(access={"bindingNamespaces": ["home"]})
     # A new cluster adopts the retained volumes of an earlier one.
     for tls in ({"mode": "Disabled"}, PROVIDED, ISSUED):
@@ -174,7 +174,7 @@ def allowed_objects() -> Iterator[Manifest]:
         yield merged(resource("EtcdCluster", tls={"client": tls, "peer": tls}), {"metadata": {"name": "a"}})
     yield from with_tls(mode="Managed")
     yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}})
-    yield from with_cluster_spec(clients=[{"name": "web"}], options={"extra": {"log-level": "debug"}})
+    yield from with_cluster_spec(options={"extra": {"log-level": "debug"}})
     yield resource("ApiServerBinding", target={"deployment": MINE})
 
 
@@ -298,6 +298,13 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {},
             {"metadata": {"annotations": {RESTORE: None}}},
             {"metadata": {"annotations": {RESTORE: "1"}}},
+        ),
+        ("EtcdCluster", {}, {"spec": {"members": 5}}, {"spec": {"accessControl": {"enabled": True}}}),
+        (
+            "EtcdCluster",
+            {"healing": {"oldDataRetention": "8760h"}},
+            {"spec": {"healing": {"replaceAfter": "1h"}}},
+            {"spec": {"healing": None}},
         ),
         *(
             ("EtcdCluster", {"accessControl": {"enabled": True}}, {"spec": {"members": 5}}, {"spec": change})

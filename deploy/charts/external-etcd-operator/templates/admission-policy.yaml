@@ -127,11 +127,17 @@ spec:
       variables.cluster.?tls[?side].?mode.orValue('Managed') != variables.oldCluster.?tls[?side].?mode.orValue('Managed')
       || ['secretRef', 'issuerRef', 'caSecretRef'].exists(field,
       variables.cluster.?tls[?side][?field] != variables.oldCluster.?tls[?side][?field]))
+  # A user who may read one client's Secret must not be able to widen that client's access.
+  - name: changesClients
+    expression: >-
+      variables.cluster.?clients.orValue([]) != variables.oldCluster.?clients.orValue([])
+      || variables.cluster.?accessControl.?enabled.orValue(false) != variables.oldCluster.?accessControl.?enabled.orValue(false)
   - name: discardsData
     expression: >-
       size({{ include $changed (list "cluster" "recovery.forceFrom") }}) > 0
       || {{ include $changed (list "cluster" "storage.deletionPolicy") }}.exists(policy, policy != 'Retain')
-      || {{ include $changed (list "cluster" "healing.oldDataRetention") }}.exists(period, !(period in ['168h', 'Forever']))
+      || {{ include $changed (list "cluster" "healing.oldDataRetention") }}.exists(period, period != 'Forever'
+      && (period != '168h' || oldObject != null))
   # The keys of the object's own labels and annotations that the request sets or changes.
   - name: changedKeys
     expression: >-
@@ -147,11 +153,8 @@ spec:
       || variables.choosesCA
       || variables.discardsData
       || variables.changedKeys.exists(key, key in ['externaletcd.io/accept-data', 'externaletcd.io/force-ca-rotation'])
-      || {{ include $changed (list "cluster" "clients") }}
-      .exists(clients, clients.exists(client, size(client.?namespaces.orValue([])) > 0))
+      || variables.changesClients
       || {{ include $changed (list "cluster" "access.bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
-      || variables.oldCluster.?accessControl.?enabled.orValue(false)
-      && (!variables.cluster.?accessControl.?enabled.orValue(false) || variables.cluster.?clients != variables.oldCluster.?clients)
   # `namespace` is a reserved word in CEL.
   - name: clientSecret
     expression: >-
