@@ -172,6 +172,18 @@ def test_safety_snapshot_for_a_plain_backup_follows_the_schedule(scheduled_clust
     assert world.named("EtcdBackup", world.snapshot())["spec"].get("encryption") == expected
 
 
+@pytest.mark.parametrize(
+    ("scheduled", "expected"),
+    [([OTHER_RECIPIENT], [OTHER_RECIPIENT]), ([MISTYPED_RECIPIENT], [RECIPIENT, "age1offline"])],
+    ids=["rotated key", "invalid key"],
+)
+def test_safety_snapshot_prefers_a_valid_schedule_to_the_source(scheduled: list[str], expected: list[str]) -> None:
+    world = encrypted_restore(decryption=KEYS)
+    world.put(schedules.manifest(clusterRef={"name": "a"}, encryption={"recipients": scheduled}))
+    world.settle()
+    assert world.named("EtcdBackup", world.snapshot())["spec"]["encryption"] == {"recipients": expected}
+
+
 def test_adding_the_key_replaces_a_safety_snapshot_that_was_refused() -> None:
     world = encrypted_restore(**FROM_LOCATION)
     world.settle()

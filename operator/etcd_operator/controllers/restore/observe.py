@@ -18,7 +18,7 @@ from etcd_operator.controllers.restore.state import (
     other_restore_ids,
     summarize_snapshot,
 )
-from etcd_operator.core.backup.encryption import IdentitySecret, parse_identities
+from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import not_found_problem, restore_source_of
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
@@ -54,7 +54,7 @@ async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | Non
     # A rollback uses the recorded name. The derived name depends on the cluster ID, which the restore changed.
     recorded_name = restore.status.safety_snapshot if restore.spec.rollback else None
     snapshot = await kube.get(ETCDBACKUPS, namespace, recorded_name or observed.snapshot_name)
-    if snapshot is None and restore.spec.safety_snapshot and not observed.snapshot_recipients:
+    if snapshot is None and restore.spec.safety_snapshot:
         observed = replace(observed, schedule_recipients=await _find_schedule_recipients(kube, observed))
     return replace(
         observed,
@@ -97,13 +97,13 @@ async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | 
 
 
 async def _find_schedule_recipients(kube: Kube, observed: Observation) -> tuple[str, ...]:
-    """Return the recipients of the cluster's first schedule that encrypts its backups, or () if there is none."""
+    """Return the recipients of the cluster's first schedule that has only valid ones, or () if there is none."""
 
     def recipients_of(manifest: Manifest) -> tuple[str, ...] | None:
         spec = EtcdBackupSchedule.model_validate(manifest).spec
-        return (
-            spec.encryption.recipients if spec.encryption and spec.cluster_ref.name == observed.cluster_name else None
-        )
+        if spec.encryption is None or spec.cluster_ref.name != observed.cluster_name:
+            return None
+        return None if describe_invalid_recipient(spec.encryption.recipients) else spec.encryption.recipients
 
     return next(iter(await kube.scan(ETCDBACKUPSCHEDULES, observed.restore.metadata.namespace, recipients_of)), ())
 

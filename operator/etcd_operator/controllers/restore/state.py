@@ -51,7 +51,7 @@ class Observation:
     blocking_restore: str = ""
     #: The Secret in `spec.decryption`. It is read only until the restore is requested.
     identity: IdentitySecret | None = None
-    #: The recipients of a schedule of the cluster. They are read only if the safety snapshot has no others.
+    #: The recipients of a schedule of the cluster. They are read only until the safety snapshot exists.
     schedule_recipients: tuple[str, ...] = ()
 
     @property
@@ -100,10 +100,15 @@ class Observation:
 
     @property
     def snapshot_recipients(self) -> tuple[str, ...]:
-        """The public keys that a new safety snapshot is encrypted for. Empty if nothing indicates encryption."""
+        """The public keys that a new safety snapshot is encrypted for. Empty if nothing indicates encryption.
+
+        The schedule comes first, because the source may be encrypted for a retired key or for that of another cluster.
+        """
+        if self.schedule_recipients:
+            return self.schedule_recipients
         if isinstance(self.source, RestoreSource) and self.source.recipients:
             return self.source.recipients
-        return self.identity.recipients if self.identity else self.schedule_recipients
+        return self.identity.recipients if self.identity else ()
 
     @property
     def snapshot_name(self) -> str:
