@@ -1,14 +1,16 @@
 """etcd's users and roles follow the spec and the bindings, also if the operator crashes between any two writes."""
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.cluster.tls import TLSSpec
+from etcd_operator.controllers.cluster.resources.config_map import etcd_options
 from etcd_operator.core.etcd.auth import Access, Action, AuthChange, Permission, role_of
 from etcd_operator.core.etcd.errors import error_from
-from etcd_operator.core.kube.names import ROTATE_CLIENT, SERVING_LABEL, Manifest
+from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, SERVING_LABEL, Manifest
 from etcd_operator.core.pki.inspection import inspect, signed_by
 from etcd_operator.runtime.controller import Key
 from model.scenarios.access.test_auth import commit, fail
@@ -245,11 +247,45 @@ def test_disabling_removes_only_what_the_operator_added(world: World) -> None:
 def test_authentication_that_was_enabled_by_hand_stays_enabled(world: World) -> None:
     apply(world, enabled=False)
     commit(world, "auth enable")
+    for _ in range(2):
+        apply(world, WEB)
+        world.operator.events.clear()
+        apply(world, WEB, enabled=False)
+        assert applied(world).auth_enabled
+        assert allows(world, "web", "/web/a")
+        assert status(world) == {}
+        assert any("Authentication stays enabled" in event for event in world.operator.events)
+
+
+def test_authentication_of_adopted_data_stays_enabled(world: World) -> None:
+    apply(world, enabled=False)
+    commit(world, "auth enable")
+    world.delete("EtcdCluster", "a")
+    world.settle()
     apply(world, WEB)
     apply(world, WEB, enabled=False)
     assert applied(world).auth_enabled
-    assert allows(world, "web", "/web/a")
-    assert status(world) == {}
+
+
+def test_client_that_is_removed_during_hibernation_has_no_access_after_the_resume(world: World) -> None:
+    apply(world, WEB, BATCH)
+    world.apply(controlled(WEB, BATCH, hibernation="Enabled"))
+    run_until(world, lambda: world.has_condition_reason("Hibernated"))
+    world.apply(controlled(BATCH, hibernation="Enabled"))
+    run(world, 5)
+    assert not processes(world)
+    admitted_web: set[Process] = set()
+
+    def check() -> None:
+        admitted_web.update(item for item in processes(world) if "web" in item.data.applied.users.users)
+        assert status(world)["phase"] != "Enforced" or not admitted_web & processes(world)
+
+    world.apply(controlled(BATCH))
+    crash_after_each_write(world, check)
+    assert status(world)["phase"] == "Enforced"
+    assert not allows(world, "web", "/web/a")
+    assert allows(world, "batch", "/batch/a")
+    assert world.store.get("Secret", "a-client-web") is None
 
 
 def test_cluster_without_access_control_sends_no_request(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -399,6 +435,46 @@ def test_shared_root_certificate_is_reported_until_the_ca_is_rotated(world: Worl
     assert not world.has_condition_reason("RootCertificateShared")
     certificate = secret_data(world.store.get("Secret", identity.secret_name(NAMES)))["tls.crt"]
     assert signed_by(certificate, secret_data(world.store.get("Secret", "a-server"))["ca.crt"])
+
+
+def test_shared_root_certificate_is_reported_after_its_namespace_was_removed(world: World) -> None:
+    apply(world, enabled=False, access=TENANTS)
+    apply(world, enabled=False)
+    apply(world)
+    assert condition(world, "SpecWarning")["reason"] == "RootCertificateShared"
+    assert (condition(world, "Ready")["status"], condition(world, "Degraded")["status"]) == ("True", "False")
+
+
+def test_shared_root_certificate_is_reported_if_disabling_never_reached_etcd(world: World) -> None:
+    apply(world, members=3)
+    assert not world.has_condition_reason("RootCertificateShared")
+    world.lose_claim("a-0")
+    world.lose_claim("a-1")
+    run_until(world, lambda: world.has_condition_reason("QuorumLost"))
+    for enabled in (False, True):
+        world.apply(controlled(enabled=enabled, members=3))
+        run(world, 3)
+    assert world.has_condition_reason("RootCertificateShared")
+
+
+def test_binding_waits_for_members_that_an_older_operator_configured_without_compaction(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    options = replace(etcd_options(controlled()), auto_compaction_mode=None, auto_compaction_retention=None)
+    with monkeypatch.context() as patch:
+        patch.setattr("etcd_operator.controllers.cluster.resources.config_map.etcd_options", lambda _: options)
+        apply(world)
+    monkeypatch.setattr(
+        "etcd_operator.controllers.cluster.state.desired.cluster.is_operator_rollout_started", lambda _: False
+    )
+    secret = bind(world, "api", "/registry").secret_name(NAMES)
+    run(world, 10)
+    assert world.store.get("Secret", secret) is None
+    assert "without automatic compaction" in condition(world, "Ready")["message"]
+
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTART: "1"}}})
+    world.settle()
+    assert world.store.get("Secret", secret) is not None
 
 
 def test_access_control_with_bindings_requires_compaction(world: World) -> None:

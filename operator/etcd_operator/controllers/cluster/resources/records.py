@@ -239,7 +239,8 @@ class AccessRecord:
         clients: The entries of `spec.clients` whose users the operator has created or is about to create.
         is_restart_due: A client loses read access, so all members must restart after the change.
         outdated_pods: UIDs of the pods that may still serve the watches of such a client.
-        was_enabled: Someone else had enabled authentication, so the operator never disables it.
+        was_enabled: Whether authentication was enabled before the first change under this record, or None if etcd has
+            not been read yet. The operator disables authentication only if this is False.
         shared_root_ca: Digest of the client CA whose root certificate API servers may have received, or "".
     """
 
@@ -247,7 +248,7 @@ class AccessRecord:
     clients: tuple[str, ...] = ()
     is_restart_due: bool = False
     outdated_pods: tuple[str, ...] = ()
-    was_enabled: bool = False
+    was_enabled: bool | None = None
     shared_root_ca: str = ""
 
 

@@ -165,7 +165,7 @@ def pending_auth_changes(state: ClusterState, store: AuthStore) -> list[AuthChan
     if state.desired.wants_access_control:
         wanted = {user.name: user.permissions for user in requested_users(state) if not user.refusal}
         return changes_to_enforce(store, wanted, owned_users(state, store))
-    if record is None or record.was_enabled:
+    if record is None or record.was_enabled is not False:
         return []
     return changes_to_disable(store, owned_users(state, store))
 
@@ -185,8 +185,13 @@ def identities_with_certificates(state: ClusterState) -> list[BindingIdentity]:
 
 
 def _is_usable(state: ClusterState, user: User) -> bool:
-    is_compacting = not is_compaction_disabled(state.desired.spec)
-    return is_compacting and not user.refusal and is_applied(state.observed.auth, user)
+    return _is_compacting(state) and not user.refusal and is_applied(state.observed.auth, user)
+
+
+def _is_compacting(state: ClusterState) -> bool:
+    """Decide from the rendering. The applied spec omits defaults, which differ between operator versions."""
+    rendering = state.desired.renderings.get(state.desired.revision)
+    return rendering is not None and bool(rendering.settings.get("auto-compaction-retention"))
 
 
 def start_blocker(state: ClusterState) -> str | None:
@@ -202,8 +207,18 @@ def start_blocker(state: ClusterState) -> str | None:
 
 
 def _compaction_blocker(state: ClusterState) -> str | None:
-    has_bindings = bool(state.observed.bindings)
-    return _COMPACTION_REFUSAL if has_bindings and is_compaction_disabled(state.observed.cluster.spec) else None
+    desired = state.desired
+    if not state.observed.bindings:
+        return None
+    if is_compaction_disabled(state.observed.cluster.spec):
+        return _COMPACTION_REFUSAL
+    is_restarting = desired.target_revision != desired.revision
+    if _is_compacting(state) or is_restarting:
+        return None
+    return (
+        "An API server that is confined to its prefix cannot compact, and the members still run without automatic "
+        "compaction. Restart them with 'kubectl etcd restart' to apply it."
+    )
 
 
 def access_control_problem(state: ClusterState) -> str | None:

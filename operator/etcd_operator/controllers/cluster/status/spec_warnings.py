@@ -57,8 +57,8 @@ def _shared_root_warning(state: ClusterState) -> str | None:
     if not is_shared_root_trusted(state):
         return None
     return (
-        "API servers that were bound before access control was enabled may still have the root certificate, which can "
-        "use all keys. Rotate the client CA to invalidate it."
+        "If API servers were bound while access control was disabled, they may still have the root certificate, which "
+        "can use all keys. Rotate the client CA to invalidate it."
     )
 
 

@@ -42,19 +42,25 @@ def close_client_ports(state: ClusterState) -> Plan | None:
 def sync_access_control(state: ClusterState) -> Plan | None:
     """Return the next write to etcd or to the record."""
     desired, store, record = state.desired, state.observed.auth, state.desired.access
+    if record is not None and not desired.wants_access_control:
+        # Bindings copy the root certificate at once, and the record is kept if access control is enabled again in time.
+        shared = replace(record, shared_root_ca=_client_ca_digest(state) or record.shared_root_ca)
+        if shared != record:
+            return _record(state, shared, "Disabling access control.")
     if store is None:
         return None
     if record is None:
         return _start(state, store) if desired.wants_access_control else None
     changes = access_control.pending_auth_changes(state, store)
     if not desired.wants_access_control:
-        return _send(state, changes) if changes else _record(state, None, "The operator no longer manages etcd users.")
+        return _send(state, changes) if changes else _stop(state, store)
     users = access_control.requested_users(state)
     clients = {user.name for user in users if user.identity is None and not user.refusal}
     # Someone may have deleted the user of a removed client by hand, which leaves its watches open too.
     ends_reads = any(change.ends_reads for change in changes) or not clients.issuperset(record.clients)
     intent = replace(
         record,
+        was_enabled=store.status.enabled if record.was_enabled is None else record.was_enabled,
         clients=tuple(sorted(clients.union(record.clients))),
         is_restart_due=record.is_restart_due or (ends_reads and _may_have_clients(state)),
     )
@@ -70,20 +76,26 @@ def sync_access_control(state: ClusterState) -> Plan | None:
 
 def _start(state: ClusterState, store: AuthStore) -> Plan | None:
     """Begin to manage a running cluster. Its clients keep their connections meanwhile."""
-    observed = state.observed
-    if observed.bindings is None or access_control.start_blocker(state):
+    if state.observed.bindings is None or access_control.start_blocker(state):
         return None
-    ca = signing_ca(observed, state.desired, "client")
-    # The copy of the root certificate in another namespace outlives its binding.
-    is_root_shared = observed.cluster.spec.access.binding_namespaces or any(
-        item.has_claim for item in observed.bindings
-    )
     record = AccessRecord(
         cluster_id=state.desired.cluster_id,
-        was_enabled=store.status.enabled and not store.roles,
-        shared_root_ca=ca_bundle_digest(ca.signer.cert_pem) if ca and is_root_shared else "",
+        was_enabled=store.status.enabled,
+        # A copy of the root certificate outlives its binding, so the current bindings do not show whether one exists.
+        shared_root_ca=_client_ca_digest(state),
     )
     return _record(state, record, "Enabling access control.")
+
+
+def _stop(state: ClusterState, store: AuthStore) -> Plan:
+    remark = "Authentication stays enabled, because there is no record that the operator enabled it."
+    reason = sentences("The operator no longer manages etcd users.", remark if store.status.enabled else None)
+    return _record(state, None, reason)
+
+
+def _client_ca_digest(state: ClusterState) -> str:
+    ca = signing_ca(state.observed, state.desired, "client")
+    return ca_bundle_digest(ca.signer.cert_pem) if ca else ""
 
 
 def _may_have_clients(state: ClusterState) -> bool:
