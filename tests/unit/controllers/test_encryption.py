@@ -184,6 +184,13 @@ def test_safety_snapshot_prefers_a_valid_schedule_to_the_source(scheduled: list[
     assert world.named("EtcdBackup", world.snapshot())["spec"]["encryption"] == {"recipients": expected}
 
 
+def test_schedule_with_an_invalid_recipient_does_not_block_a_restore() -> None:
+    world = RestoreWorld()
+    world.put(schedules.manifest(clusterRef={"name": "a"}, encryption={"recipients": [MISTYPED_RECIPIENT]}))
+    world.settle()
+    assert "encryption" not in world.named("EtcdBackup", world.snapshot())["spec"]
+
+
 def test_adding_the_key_replaces_a_safety_snapshot_that_was_refused() -> None:
     world = encrypted_restore(**FROM_LOCATION)
     world.settle()
