@@ -110,7 +110,7 @@ def test_slow_member_is_reported_and_never_replaced(world: World) -> None:
     assert (reported["reason"], reported.get("healthy")) == ("Defragmenting", None)
     assert (condition(world, "Degraded")["status"], condition(world, "Available")["status"]) == ("False", "True")
 
-    world.tick(3600)
+    world.tick(600)
     assert set(run(world, 30)) == {"apply status"}
     assert f"delete pod {slow}" in condition(world, "Degraded")["message"]
 
@@ -119,6 +119,36 @@ def test_slow_member_is_reported_and_never_replaced(world: World) -> None:
     assert is_completed(world)
     assert len(world.etcd.defragmented) == 3
     assert world.membership.voters == member_ids
+
+
+def test_member_that_never_finishes_is_restarted_with_its_data(world: World) -> None:
+    start(world, healing={"replaceAfter": "10s"})
+    member_ids = world.membership.voters
+    world.etcd.slow_disks = set(world.etcd.processes)
+    request(world, "1")
+    run_until(world, lambda: bool(world.etcd.defragmented))
+    world.tick(3500)
+    assert set(run(world, 20)) == {"apply status"}
+    world.tick(100)
+    run_until(world, lambda: last_run(world)["phase"] == "Failed")
+    world.settle()
+    assert (status(world)["phase"], world.membership.voters) == ("Ready", member_ids)
+
+
+def test_cluster_stays_ready_during_an_automatic_run(world: World) -> None:
+    start(world)
+    fragment(world, 1.7)
+    world.etcd.slow_disks = set(world.etcd.processes)
+    phases = set()
+    for second in range(60):
+        if second % 15 == 14:  # Each member hangs for long enough to fail its readiness probe.
+            for process in world.etcd.processes.values():
+                process.frozen = False
+        world.tick()
+        world.reconcile()
+        phases.add(status(world)["phase"])
+    assert is_completed(world)
+    assert phases == {"Ready"}
 
 
 def test_run_waits_for_a_backup(world: World) -> None:

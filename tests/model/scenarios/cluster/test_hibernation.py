@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.controllers.cluster.plan.hibernation import RESUME_GRACE_PERIOD
+from etcd_operator.controllers.cluster.state.desired.cluster import RESUME_GRACE_PERIOD
 from etcd_operator.core.kube.names import DEFRAGMENT, ROTATE_PEER, Manifest
 from etcd_operator.core.pki.inspection import inspect
 from model.scenarios.builders import MEMORY, condition, inject_fault_at, run, spec, steady_cluster
@@ -219,6 +219,49 @@ def test_operation_in_progress_finishes_first(name: str) -> None:
     world.close()
 
 
+def test_halted_upgrade_blocks_even_a_forced_hibernation() -> None:
+    world = steady_cluster(version="3.6.16")
+
+    def versions() -> set[str]:
+        return {process.version for process in world.etcd.processes.values()}
+
+    change(world, version="3.7.3")
+    run(world, 200, until=lambda: "3.7.3" in versions())
+    change(world, options={"extra": {"no-such-option": "1"}}, hibernation="Forced")
+    run(world, 15)
+    assert versions() == {"3.6.16", "3.7.3"}
+    assert "Finish or revert the change" in status(world)["message"]
+    change(world, options={})
+    run_to(world, "Hibernated")
+    world.close()
+
+
+def test_forced_hibernation_cancels_a_defragmentation_that_waits(world: World) -> None:
+    OPERATIONS["defragmentation"](world)
+    world.reconcile({1: "crash after"})
+    world.kubernetes.nodes.unschedulable.add(status(world)["leader"])
+    world.delete("Pod", status(world)["leader"])
+    run(world, 5)
+    assert "Waiting to defragment" in status(world)["defragmentation"]["run"]["message"]
+    hibernate(world, "Forced")
+    assert status(world)["defragmentation"]["run"]["phase"] == "Canceled"
+
+
+@pytest.mark.parametrize("reconciles", [2, 5], ids=["before the start is recorded", "after"])
+def test_pause_during_a_resume_does_not_hide_a_quorum_loss(world: World, reconciles: int) -> None:
+    hibernate(world)
+    world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
+    change(world, hibernation="Disabled")
+    run(world, reconciles)
+    change(world, paused=True)
+    run(world, 5)
+    assert condition(world, "Available")["reason"] == "Resuming"
+    world.tick(RESUME_GRACE_PERIOD.total_seconds())
+    run(world, 3)
+    assert (condition(world, "Available")["reason"], condition(world, "Degraded")["status"]) == ("QuorumLost", "True")
+    assert "quorumLost" in status(world)
+
+
 def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
     world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
     world.delete("Pod", "a-0")
@@ -293,11 +336,12 @@ def test_restore_request_waits_until_the_cluster_has_resumed(world: World) -> No
 @pytest.mark.parametrize("days", [100, 3660], ids=["certificates", "CAs"])
 @pytest.mark.parametrize("operator_runs", [True, False])
 def test_expired_certificates_are_replaced_before_a_member_starts(days: int, operator_runs: bool) -> None:
+    world = steady_cluster(tls=True)
+
     def has_valid_certificates(_: object = None) -> bool:
         secrets = (secret_data(world.store.get("Secret", name) or {}) for name in ("a-peer", "a-server"))
         return all(inspect(data[key]).not_after > world.now for data in secrets for key in ("tls.crt", "ca.crt"))
 
-    world = steady_cluster(tls=True)
     before = identity(world)
     hibernate(world)
     world.now += timedelta(days=days)
@@ -341,6 +385,7 @@ def test_quorum_loss_is_reported_after_a_grace_period_that_starts_with_the_pods(
     world.tick(RESUME_GRACE_PERIOD.total_seconds())
     run(world, 5)
     assert status(world)["phase"] == "QuorumLost"
+    assert "Resuming" not in str((world.store.get("ConfigMap", "a-config") or {})["metadata"])
 
 
 def test_lost_volume_is_reported_and_its_member_is_replaced_after_the_resume(world: World) -> None:

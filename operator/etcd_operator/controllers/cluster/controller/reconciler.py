@@ -512,9 +512,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 def _dependencies(live: ObservedObjects, observed: Observation) -> Iterable[Key]:
     if backup := bootstrap_backup_name(live.cluster):
         yield Key("EtcdBackup", live.names.namespace, backup)
-    if observed.users is not None:
-        yield from (Key("EtcdBackup", live.names.namespace, name) for name in observed.users.backups)
-    if live.cluster.spec.access_control.enabled or observed.users is not None:
+    if observed.consumers is not None:
+        yield from (Key("EtcdBackup", live.names.namespace, name) for name in observed.consumers.backups)
+    if live.cluster.spec.access_control.enabled or observed.consumers is not None:
         yield from map(_any_binding, binding_namespaces(live.raw))
 
 

@@ -12,11 +12,11 @@ from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, uses_access_control
 from etcd_operator.controllers.cluster.observe.backups import is_backup_running
+from etcd_operator.controllers.cluster.observe.consumers import read_consumers
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects, PreviousRead
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver, has_active_restore
-from etcd_operator.controllers.cluster.observe.users import read_users
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_scheduling
@@ -104,7 +104,7 @@ class Observer:
             is_creating: Whether the cluster is new and has had no problem yet.
         """
         now = self._clock.now()
-        users = await read_users(self._kube, self._cache, self._watch_namespaces, live, refresh=refresh)
+        consumers = await read_consumers(self._kube, self._cache, self._watch_namespaces, live, refresh=refresh)
         placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
             self._read_placements(live, refresh=refresh, is_creating=is_creating),
             self._query_members(live, recent),
@@ -124,7 +124,7 @@ class Observer:
             answered_at=responses.answered_at,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,
-            users=users,
+            consumers=consumers,
             warning_events=live.warning_events,
             placements=placements,
             cached_secrets=live.known_cas,

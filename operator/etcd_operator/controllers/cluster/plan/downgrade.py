@@ -4,11 +4,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import CancelDowngrade,
 from etcd_operator.controllers.cluster.plan.membership.changes import describe_membership_change, member_for_requests
 from etcd_operator.controllers.cluster.plan.rollout import members_to_restart
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.downgrade import (
-    has_downgraded_member,
-    is_restoring,
-    requested_downgrade,
-)
+from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member, requested_downgrade
 from etcd_operator.controllers.cluster.state.desired.upgrade import is_storage_version_current
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.problem import sentences
@@ -77,7 +73,7 @@ def _preparation_blocker(state: ClusterState) -> str | None:
         return sentences("All members must be healthy.", members.unhealthy_message)
     if members.has_corruption_alarm:
         return "The CORRUPT alarm is active."
-    if is_restoring(state.desired):
+    if state.desired.is_restoring:
         return "A restore must finish first."
     if members.learners or describe_membership_change(state):
         return "A membership change must finish first."

@@ -5,7 +5,8 @@ Each state is recorded on the ConfigMap and the StatefulSet before its work begi
 - Hibernated: The StatefulSet has no replicas, and the proxy has no Deployment. Only the rules that need no member run.
   Certificates are therefore still renewed. The preconditions are not checked again.
 - Resuming: The members start with the spec that they had. A member is not replaced for being slow, and a missing quorum
-  is not a loss yet. The record is removed when the members are healthy, or after the grace period.
+  is not a loss yet. The record is removed when the members are healthy. It also expires after
+  `state.desired.cluster.RESUME_GRACE_PERIOD`.
 
 etcd takes no part in this. For the members, it is the same as a restart of all pods.
 """
@@ -20,7 +21,10 @@ from etcd_operator.controllers.cluster.plan.common.shutdown import (
     record_desired_state,
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Plan
-from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import defragmentation_status
+from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import (
+    is_defragmenting_member,
+    running_defragmentation,
+)
 from etcd_operator.controllers.cluster.plan.membership.changes import describe_membership_change
 from etcd_operator.controllers.cluster.plan.membership.data_loss import deleted_claim
 from etcd_operator.controllers.cluster.plan.recovery.preconditions import is_recovering_quorum, missing_data_reason
@@ -29,12 +33,10 @@ from etcd_operator.controllers.cluster.plan.storage.expansion import describe_ex
 from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
-from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
 
-#: How long the members may take to start. A cluster autoscaler may first have to create their nodes.
-RESUME_GRACE_PERIOD = timedelta(minutes=5)
 #: How long a pod may outlast its termination grace period before the status reports it.
 STOP_GRACE_PERIOD = timedelta(seconds=60)
 #: Tenants can create any number of bindings and backups, and the size of a status is limited.
@@ -51,7 +53,7 @@ def hibernate(state: ClusterState) -> Plan | None:
 
 
 def resume(state: ClusterState) -> Plan | None:
-    """Record the start of a resume, the start of its grace period, or its end."""
+    """Record the start of a resume, the start of its grace period, or its early end."""
     record, observed = state.desired.hibernation, state.observed
     if record is None:
         return None
@@ -64,8 +66,6 @@ def resume(state: ClusterState) -> Plan | None:
         return _record(state, None, "The members have resumed.")
     if _lacks_data_for_quorum(state):
         return _record(state, None, "The cluster cannot resume, because too few members have their data.")
-    if record.started_at and observed.at - parse_timestamp(record.started_at) >= RESUME_GRACE_PERIOD:
-        return _record(state, None, f"Not all members have resumed within {RESUME_GRACE_PERIOD.seconds // 60} minutes.")
     if not record.started_at and observed.objects.replicas(observed.names):
         # The members may have waited for a certificate or for the operator. That time does not count.
         return _record(state, replace(record, started_at=timestamp(observed.at)), "The members are starting.")
@@ -86,25 +86,38 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
         return None
     if risk := _describe_data_risk(state):
         return _blocked(risk)
-    is_forced, users = state.observed.cluster.spec.hibernation == "Forced", state.observed.users
-    if not is_forced and users is not None and users.bindings:
+    is_forced, consumers = state.observed.cluster.spec.hibernation == "Forced", state.observed.consumers
+    if not is_forced and consumers is not None and consumers.bindings:
         return _blocked(
-            f"The API servers of ApiServerBinding {_join(users.bindings)} use it.",
+            f"The API servers of ApiServerBinding {_join(consumers.bindings)} use it.",
             "Scale them to 0, or stop them and delete the bindings.",
             _FORCE_HINT,
         )
     if operation := _unfinished_operation(state):
         return _pending(f"The cluster hibernates after the {operation}.")
+    if changed := _members_of_halted_rollout(state):
+        # All members would resume from one template. That could complete an upgrade, or run an older etcd on new data.
+        return _blocked(
+            f"A rolling restart has stopped after it changed these members: {_join(changed)}.",
+            "Finish or revert the change first.",
+        )
     if is_forced:
         return None
     if not state.membership.confirmed or state.membership.unhealthy:
         # A volume can be lost while the cluster is hibernated. The remaining members must then have all data.
         return _pending("The cluster hibernates when all members are healthy.", _FORCE_HINT)
-    if users is None:
+    if running_defragmentation(state):
+        return _pending("The cluster hibernates after the defragmentation.", _FORCE_HINT)
+    if consumers is None:
         return _blocked("The operator cannot list its ApiServerBindings or EtcdBackups. See its log.", _FORCE_HINT)
-    if users.backups:
-        return _pending(f"The cluster hibernates after EtcdBackup {_join(users.backups)} has finished.")
+    if consumers.backups:
+        return _pending(f"The cluster hibernates after EtcdBackup {_join(consumers.backups)} has finished.")
     return None
+
+
+def _members_of_halted_rollout(state: ClusterState) -> tuple[str, ...]:
+    desired = state.desired
+    return tuple(member for member in desired.members if desired.revision_of(member) != desired.revision)
 
 
 def _blocked(*messages: str) -> Problem:
@@ -135,19 +148,16 @@ def _describe_data_risk(state: ClusterState) -> str | None:
 def _unfinished_operation(state: ClusterState) -> str | None:
     """Name the operation in progress. The members resume from one pod template, so they must be in the same state."""
     desired = state.desired
-    is_staging = desired.restore is not None and desired.restore.phase != "Failed"
-    is_verifying = desired.restored is not None and desired.restored.phase not in ("Completed", "Failed")
-    defragmentation = defragmentation_status(state).run
     operations = {
         "bootstrap": not desired.bootstrapped,
-        "restore": is_staging or is_verifying,
+        "restore": desired.is_restoring,
         "quorum recovery": is_recovering_quorum(state),
         "volume expansion": describe_expansion(state),
         "membership change": describe_membership_change(state),
         "CA rotation": state.rotating_ca,
         "downgrade": requested_downgrade(state.observed, desired),
         "rolling restart": desired.is_rolling_out or describe_rolling_restart(state),
-        "defragmentation": defragmentation is not None and defragmentation.phase == "Running",
+        "defragmentation": is_defragmenting_member(state),
     }
     return next((name for name, is_active in operations.items() if is_active), None)
 

@@ -131,6 +131,12 @@ class DesiredCluster:
         return not self.bootstrapped and self.spec.bootstrap.from_ is not None
 
     @property
+    def is_restoring(self) -> bool:
+        """Whether a restore is in progress, from its staging until its data is verified."""
+        is_staging = self.restore is not None and self.restore.phase != "Failed"
+        return is_staging or (self.restored is not None and self.restored.phase in ("Switching", "Starting"))
+
+    @property
     def stopped_for_restore(self) -> bool:
         """Whether all members must be stopped for the cutover of a restore."""
         stopping = self.restore is not None and self.restore.phase == "Stopping"

@@ -32,6 +32,8 @@ Role = Literal["Voter", "Learner"]
 #: How long a running member must be unready before it counts as down. This avoids false reports of quorum loss: with
 #: too little CPU, all members can miss a probe together (observed for 2.3 s), or an election can outlast our timeout.
 UNREADY_GRACE_PERIOD = timedelta(seconds=5)
+#: How long the pod of the last defragmented member may take to pass its readiness probe again.
+READINESS_PROBE_DELAY = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -283,13 +285,15 @@ def _running_since(pod: Pod | None) -> datetime | None:
 
 
 def _is_defragmenting(observed: Observation, name: str, pod: Pod | None, answer: MemberProbe | None) -> bool:
-    """Whether requests time out on the process that was asked to defragment. It blocks them until it has finished."""
+    """Whether Status times out on the process that was asked to defragment. It blocks Status until it has finished."""
     attempt = observed.defragmenting_member
     if attempt is None or attempt.name != name or pod is None or pod.is_terminating or not is_running(pod):
         return False
     if _running_since(pod) != attempt.process_started_at or observed.placement_of(name).is_unavailable:
         return False
-    return answer is not None and answer.error is not None and answer.error.kind == ErrorKind.TIMEOUT
+    if answer is None or answer.status is not None or observed.has_defragment_succeeded:
+        return False
+    return answer.error is not None and answer.error.kind == ErrorKind.TIMEOUT
 
 
 def describe_defragmenting_member(name: str) -> str:

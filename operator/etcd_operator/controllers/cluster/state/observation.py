@@ -196,7 +196,7 @@ class ObservedBinding:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ClusterUsers:
+class ClusterConsumers:
     """The ApiServerBindings whose API servers may be running, as namespace/name, and the running EtcdBackups."""
 
     bindings: tuple[str, ...] = ()
@@ -252,7 +252,7 @@ class Observation:
     #: During a client CA rotation, the bindings whose API servers do not all trust the current CAs.
     outdated_bindings: tuple[str, ...] = ()
     #: Read only while `spec.hibernation` is Enabled and a member has a pod. `None` if unknown.
-    users: ClusterUsers | None = None
+    consumers: ClusterConsumers | None = None
     #: The existing Secrets that `secretRef` or `caSecretRef` names.
     provided_ca_secrets: Mapping[Side, Secret] = field(default_factory=dict)
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)
@@ -283,6 +283,12 @@ class Observation:
         """The member whose defragmentation the status records as started. It may have ended since."""
         status = self.cluster.status.defragmentation
         return status.run.current_member if status and status.run else None
+
+    @property
+    def has_defragment_succeeded(self) -> bool:
+        """Whether the request to `defragmenting_member` is known to have returned successfully."""
+        result = self.defragment_result
+        return result is not None and result.attempt == self.defragmenting_member and result.error is None
 
     def placement_of(self, member: str) -> Placement:
         """Return the member's placement. If it was not read, both node states are unknown."""

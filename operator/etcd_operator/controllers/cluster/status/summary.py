@@ -5,6 +5,7 @@ from dataclasses import replace
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import ClusterPhase
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY
 from etcd_operator.controllers.cluster.state.proxies import is_proxy_rolled_out
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import sentences
@@ -27,6 +28,9 @@ _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.CLIENT_ACCESS_MISSING: "Unavailable",
     Reason.DEFRAGMENTING: "Unavailable",
 }
+
+#: With fewer members, the defragmentation of one of them leaves no quorum.
+MIN_MEMBERS_FOR_ROUTINE_DEFRAGMENTATION = 3
 
 #: A phase, and the condition that explains it.
 Summary = tuple[ClusterPhase, ConditionState]
@@ -90,11 +94,29 @@ def _summarize_available(state: ClusterState, progressing: ConditionState, degra
         phase = "Resuming"  # The proxies become ready after the members.
     # Routine work, such as renewing a certificate, does not interrupt the readiness of the same generation.
     was_ready = previous.phase == "Ready" and previous.observed_generation == state.observed.cluster.metadata.generation
+    if was_ready and _is_routine_defragmentation(state, progressing):
+        note = "The cluster matches its spec. A defragmentation is in progress."
+        return "Ready", ConditionState("Ready", "True", Reason.RECONCILED, note)
     if progressing.status == "True" and not (was_ready and progressing.reason == Reason.RECONCILING):
         return phase, progressing
     if message := _describe_unready_endpoints(state):
         return phase, ConditionState("Ready", "False", Reason.WAITING_FOR_ENDPOINTS, message)
     return "Ready", ConditionState("Ready", "True", Reason.RECONCILED, "The cluster is healthy and matches its spec.")
+
+
+def _is_routine_defragmentation(state: ClusterState, progressing: ConditionState) -> bool:
+    """Whether a defragmentation is running or waits for its last pod, while the other members serve the clients."""
+    members = state.membership.members
+    if len(members) < MIN_MEMBERS_FOR_ROUTINE_DEFRAGMENTATION:
+        return False
+    if progressing.reason == Reason.DEFRAGMENTING:
+        return True
+    recorded = state.observed.cluster.status.defragmentation
+    if recorded is None or recorded.run is None or progressing.reason not in (Reason.RECONCILING, Reason.RECONCILED):
+        return False
+    finished_at = recorded.run.finished_at or state.observed.at  # The end may not be recorded yet.
+    unready = [member for member in members if not member.is_pod_ready]
+    return len(unready) == 1 and state.observed.at - finished_at < READINESS_PROBE_DELAY
 
 
 def _is_blocked(progressing: ConditionState) -> bool:

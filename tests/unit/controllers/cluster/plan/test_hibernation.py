@@ -1,9 +1,9 @@
-"""The parts of hibernation that the simulator does not have: proxies, and users that cannot be listed."""
+"""The parts of hibernation that the simulator does not have: proxies, and consumers that cannot be listed."""
 
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.plan.common.steps import Delete
-from etcd_operator.controllers.cluster.state.observation import ClusterUsers, Observation
+from etcd_operator.controllers.cluster.state.observation import ClusterConsumers, Observation
 from support.builders import make_state, observation, with_spec, without
 from support.plans import apply_plans, only_step, plan_for
 from support.proxies import proxied, with_proxy_config
@@ -31,8 +31,8 @@ def test_cluster_is_hibernated_only_after_the_proxy_pods_are_gone() -> None:
     assert plan_for(stopped).rule == "steady_state"
 
 
-def test_unknown_users_block_hibernation() -> None:
+def test_unknown_consumers_block_hibernation() -> None:
     unknown = with_spec(observation(), hibernation="Enabled")
     assert not plan_for(unknown).steps
     assert progressing_condition(make_state(unknown)).reason == "HibernationBlocked"
-    assert plan_for(replace(unknown, users=ClusterUsers())).rule == "hibernate"
+    assert plan_for(replace(unknown, consumers=ClusterConsumers())).rule == "hibernate"

@@ -27,6 +27,8 @@ OBSERVATION_GAP = timedelta(seconds=8)
 #: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
 #: Other problems need the user's action, or have a known reason to wait.
 REPLACEABLE_REASONS = {Reason.ETCD_EXITED}
+#: After this time, a member that is still defragmenting counts as hung. The two states look the same from outside.
+MAX_DEFRAGMENTATION = timedelta(hours=1)
 
 
 class Remediation(Enum):
@@ -34,7 +36,8 @@ class Remediation(Enum):
 
     #: Replace it with a new member.
     REPLACE = "replace"
-    #: Restart it on its existing data. Used during a rollout, when a replacement would run the same new spec.
+    #: Restart it on its existing data. Used during a rollout, when a replacement would run the same new spec, and
+    #: to abort a defragmentation.
     RESTART = "restart"
 
 
@@ -116,7 +119,10 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     if member.placement.is_unavailable:
         return Remediation.REPLACE
     if member.is_defragmenting:
-        return None
+        attempt = state.observed.defragmenting_member
+        if attempt is None or state.observed.at - attempt.started_at < MAX_DEFRAGMENTATION:
+            return None
+        return Remediation.REPLACE if state.desired.in_memory else Remediation.RESTART
     if member.role == "Learner" or member.pod is None:
         return None
     if member.pod.is_terminating and member.name in state.observed.placements:

@@ -54,7 +54,7 @@ def replace_member_on_deleted_node(state: ClusterState) -> Plan | None:
 
 
 def restart_hung_member(state: ClusterState) -> Plan | None:
-    """Restart a member that has hung since a rollout restarted it. It blocks the rollout and other operations.
+    """Restart a member that has hung since a rollout restarted it, or in a defragmentation. It blocks other operations.
 
     A liveness probe cannot do this, because it would also kill members while quorum is lost.
     """
@@ -64,10 +64,13 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
         if _has_just_started(state, member) or not state.membership.has_quorum_without(member):
             continue
         desired, grace_period = state.desired, state.observed.cluster.spec.healing.replace_after
-        reason = (
-            f"Member {member.name} has not recovered from its restart within spec.healing.replaceAfter "
-            f"({grace_period}). {member.unhealthy_message}"
-        )
+        if member.is_defragmenting:
+            reason = f"Member {member.name} has not finished its defragmentation. The restart aborts it."
+        else:
+            reason = (
+                f"Member {member.name} has not recovered from its restart within spec.healing.replaceAfter "
+                f"({grace_period}). {member.unhealthy_message}"
+            )
         revision = desired.revision_of(member.name)
         if desired.template_revision != revision:
             if revision != desired.target_revision or desired.member_record(member.name).is_outdated_pod(member.pod):

@@ -43,9 +43,7 @@ def _operation_blocker(state: ClusterState) -> str | None:
         return "The cluster is hibernated."
     if state.is_blocked(Scope.EVERYTHING) or state.proof.conflicts or not desired.bootstrapped:
         return "The operator cannot make changes yet."
-    is_restoring = desired.restore is not None and desired.restore.phase != "Failed"
-    is_verifying = desired.restored is not None and desired.restored.phase in ("Switching", "Starting")
-    if is_restoring or is_verifying or desired.is_recovering:
+    if desired.is_restoring or desired.is_recovering:
         return "A restore or a quorum recovery is in progress."
     if members_to_restart(state):  # The restart may raise the quota.
         return "A rolling restart is in progress."

@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.plan.maintenance import triggers
 from etcd_operator.controllers.cluster.plan.maintenance.blockers import find_blocker, transient_blocker
 from etcd_operator.controllers.cluster.plan.membership.changes import member_for_requests, move_leader
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY, MemberState
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
@@ -40,7 +40,7 @@ _SPACE_ADVICE = "The volume must hold a second copy of the database, so raise sp
 
 def defragment_next_member(state: ClusterState) -> Plan | None:
     """Send the request to the member that the status records, or transfer leadership if only the leader remains."""
-    run = _running(state)
+    run = running_defragmentation(state)
     if run is None or find_blocker(state) or member_for_requests(state) is None:
         return None
     attempt, leader = run.current_member, state.membership.leader
@@ -52,13 +52,20 @@ def defragment_next_member(state: ClusterState) -> Plan | None:
 
 
 def wait_for_defragmentation(state: ClusterState) -> Plan | None:
-    run = _running(state)
+    run = running_defragmentation(state)
     return Plan(waiting=run.message) if run else None
 
 
-def _running(state: ClusterState) -> DefragmentationRun | None:
+def running_defragmentation(state: ClusterState) -> DefragmentationRun | None:
     run = defragmentation_status(state).run
     return run if run and run.phase == "Running" else None
+
+
+def is_defragmenting_member(state: ClusterState) -> bool:
+    """Whether a member is being defragmented, or is about to get the request. A run that only waits does not count."""
+    run = running_defragmentation(state)
+    name = run.current_member.name if run and run.current_member else None
+    return any(member.healthy or member.is_defragmenting for member in state.membership.members if member.name == name)
 
 
 def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
@@ -93,8 +100,8 @@ def _advance(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun
         return _finish(state, run, "Failed", f"Member {attempt.name} stopped during its defragmentation.")
     if member.placement.is_unavailable:
         return _finish(state, run, "Failed", f"The node of {attempt.name} failed during its defragmentation.")
-    if member.report is None or member.is_defragmenting:
-        return run
+    if member.report is None:
+        return _continue_after(state, run, member) if state.observed.has_defragment_succeeded else run
     result = state.observed.defragment_result
     has_result = result is not None and result.attempt == attempt
     has_shrunk = member.report.db_size < attempt.db_size_bytes
@@ -106,9 +113,15 @@ def _advance(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun
         return _finish(
             state, run, "Failed", f"Cannot defragment member {member.name}: {error.original_message}.", advice
         )
-    if error is not None or (run.trigger == "NoSpaceAlarm" and not triggers.has_room(state, member.report.db_size)):
+    # A large database outlasts the request, and a file that was already compact does not shrink.
+    had_no_effect = error is not None and not triggers.is_compact(state, member.report)
+    if had_no_effect or (run.trigger == "NoSpaceAlarm" and not triggers.has_room(state, member.report.db_size)):
         advice = f"Check the logs of pod {member.name}, and whether its volume has room for two copies of the database."
         return _finish(state, run, "Failed", f"Defragmenting {member.name} freed no space, or too little.", advice)
+    return _continue_after(state, run, member)
+
+
+def _continue_after(state: ClusterState, run: DefragmentationRun, member: MemberState) -> DefragmentationRun:
     remaining = tuple(name for name in run.remaining_members if name != member.name)
     return _choose_member(state, run.model_copy(update={"remaining_members": remaining, "current_member": None}))
 
@@ -145,6 +158,8 @@ def _new_attempt(member: MemberState, now: datetime) -> DefragmentingMember:
 
 def _cancellation_cause(state: ClusterState, trigger: Trigger) -> str | None:
     cluster = state.observed.cluster
+    if state.desired.is_hibernated:
+        return "The cluster is hibernated."
     if trigger == "Request":
         return None if triggers.requested_value(cluster) else "The annotation that requested it was removed."
     if trigger == "NoSpaceAlarm":
@@ -174,7 +189,14 @@ def describe_slow_defragmentation(state: ClusterState, member: MemberState) -> s
 
 
 def defragmentation_deadlines(state: ClusterState, status: DefragmentationStatus | None) -> list[datetime]:
-    """Return when a defragmentation that has not started must be evaluated again. `status` is the current one."""
+    """Return when a defragmentation that is not running must be evaluated again. `status` is the current one."""
+    finished_at = status.run.finished_at if status and status.run else None
+    if finished_at and not all(member.is_pod_ready for member in state.membership.members):
+        return [finished_at + READINESS_PROBE_DELAY, *_start_deadlines(state, status)]
+    return _start_deadlines(state, status)
+
+
+def _start_deadlines(state: ClusterState, status: DefragmentationStatus | None) -> list[datetime]:
     need = triggers.find_need(state, status) if status and status.waiting_for else None
     due_at = triggers.due_time(state, need.trigger, need.not_before) if need else None
     if due_at is None:

@@ -108,12 +108,13 @@ def find_need(state: ClusterState, status: DefragmentationStatus) -> Need | None
 
 def _members_with_unused_space(state: ClusterState) -> tuple[str, ...]:
     """Include members just below the thresholds, which would otherwise need a run of their own."""
+    return tuple(name for name, report in member_reports(state) if not is_compact(state, report))
+
+
+def is_compact(state: ClusterState, report: MemberReport) -> bool:
+    """Whether the file has too little unused space to be worth a defragmentation."""
     quota_bytes = state.desired.spec.options.quota_backend_bytes.bytes
-    return tuple(
-        name
-        for name, report in member_reports(state)
-        if _unused_bytes(report) >= MIN_GAIN_FRACTION * min(report.db_size, quota_bytes)
-    )
+    return _unused_bytes(report) < MIN_GAIN_FRACTION * min(report.db_size, quota_bytes)
 
 
 def _near_quota_pause(last_duration: timedelta) -> timedelta:

@@ -4,6 +4,7 @@ The stored records are the starting point. Later edits of the user's spec become
 """
 
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
@@ -54,7 +55,11 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
 )
 from etcd_operator.controllers.cluster.state.records.members import compute_member_records
 from etcd_operator.core.kube.names import RESTART, REVISION, Manifest
+from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
+
+#: How long the members may take to start after a hibernation. A cluster autoscaler may have to create their nodes.
+RESUME_GRACE_PERIOD = timedelta(minutes=5)
 
 
 def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> DesiredCluster:
@@ -75,6 +80,7 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     restart = cluster_record.restart if cluster_record else _restart_annotation(observed)
     revision = cluster_record.revision if cluster_record else ""
     recovery, restore, restored = recorded_operations(observed)
+    hibernation = cluster_record.hibernation if cluster_record else _initial_hibernation(observed)
     base = DesiredCluster(
         names=observed.names,
         uid=observed.cluster.metadata.uid,
@@ -92,7 +98,7 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
         bootstrap_id=bootstrap_id,
         cluster_id=evidence.cluster_id,
         recorded_at=evidence.recorded_at,
-        hibernation=cluster_record.hibernation if cluster_record else _initial_hibernation(observed),
+        hibernation=None if _has_resume_expired(observed, hibernation) else hibernation,
         recovery=recovery if evidence.cluster_id else None,
         restore=restore,
         restored=restored,
@@ -122,6 +128,17 @@ def _initial_hibernation(observed: Observation) -> Hibernation | None:
     """Keep a cluster without a record from starting members that it would only stop again."""
     is_requested = observed.cluster.spec.hibernation != "Disabled"
     return Hibernation(phase="Hibernated") if is_requested and not observed.objects.pods else None
+
+
+def _has_resume_expired(observed: Observation, hibernation: Hibernation | None) -> bool:
+    """Whether the grace period of a resume is over. This needs no write, so it also ends in a paused cluster."""
+    if hibernation is None or hibernation.phase != "Resuming":
+        return False
+    if hibernation.started_at:
+        return observed.at - parse_timestamp(hibernation.started_at) >= RESUME_GRACE_PERIOD
+    # A pause keeps the start from being recorded.
+    pods = observed.objects.pods.values()
+    return observed.cluster.spec.paused and any(pod.age(observed.at) >= RESUME_GRACE_PERIOD for pod in pods)
 
 
 def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:

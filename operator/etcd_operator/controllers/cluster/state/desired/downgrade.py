@@ -85,17 +85,11 @@ def member_downgrade_blocker(observed: Observation, desired: DesiredCluster, mem
     version = desired.at_revision(desired.target_revision).spec.version
     if not is_downgrade(desired.spec.version, version) or not is_downgrade(_assigned_version(desired, member), version):
         return None
-    if is_restoring(desired):
+    if desired.is_restoring:  # The backup may be too new for the older version.
         return "The downgrade continues after the restore."
     if not _is_prepared(observed, desired, member, version):
         return f"etcd has not migrated its storage to {minor(version)}."
     return None
-
-
-def is_restoring(desired: DesiredCluster) -> bool:
-    """Whether a restore is in progress. Its backup may be too new for the older version."""
-    is_staging = desired.restore is not None and desired.restore.phase != "Failed"
-    return is_staging or (desired.restored is not None and desired.restored.phase in ("Switching", "Starting"))
 
 
 def _is_prepared(observed: Observation, desired: DesiredCluster, member: str, version: str) -> bool:

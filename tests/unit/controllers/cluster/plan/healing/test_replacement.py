@@ -138,7 +138,8 @@ def test_unready_sidecar_does_not_start_timer() -> None:
 
 def test_member_is_not_replaced_during_defragmentation() -> None:
     assert isinstance(only_step(with_unhealthy_interval(with_unhealthy_member(observation()))), RemoveMember)
-    attempt = {"name": "a-1", "startedAt": EARLIER, "processStartedAt": EARLIER, "dbSizeBytes": 1}
+    started_at = NOW - timedelta(minutes=59)
+    attempt = {"name": "a-1", "startedAt": started_at, "processStartedAt": EARLIER, "dbSizeBytes": 1}
     run = {"phase": "Running", "trigger": "Request", "startedAt": EARLIER, "currentMember": attempt}
     busy = observation(status={"defragmentation": {"run": run}})
     assert timer_interval(with_unhealthy_interval(with_unhealthy_member(busy))) is None

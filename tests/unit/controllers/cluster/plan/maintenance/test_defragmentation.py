@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import (
 from etcd_operator.controllers.cluster.state.observation import DefragmentResult, Observation
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.names import DEFRAGMENT
-from support.builders import NOW, annotated, down, make_state, observation, with_pod, with_spec
+from support.builders import NOW, annotated, down, make_state, observation, with_answer, with_pod, with_spec
 from support.plans import only_step, plan_for
 from support.status import progressing_condition, with_reported_status
 
@@ -36,7 +36,7 @@ def with_reports(observed: Observation, *members: str, **changes: Any) -> Observ
 def cluster(size: int = 1700, in_use: int = 500, *, recorded: dict[str, Any] | None = None, **spec: Any) -> Observation:
     """Build a cluster with these sizes in MiB. By default, its space has been unused for an hour."""
     status = {"fragmentedSince": NOW - timedelta(hours=1), **(recorded or {})}
-    observed = observation(status={"phase": "Ready", "defragmentation": status}, **spec)
+    observed = observation(status={"phase": "Ready", "observedGeneration": 1, "defragmentation": status}, **spec)
     return with_reports(observed, db_size=size * MI, db_size_in_use=in_use * MI)
 
 
@@ -164,7 +164,7 @@ def test_member_is_recorded_before_it_gets_the_request() -> None:
     recorded = with_reported_status(cluster())
     assert isinstance(only_step(recorded), Defragment)
     reasons = [member.reason for member in recorded.cluster.status.members]
-    assert (reasons, recorded.cluster.status.phase) == ([None, "Defragmenting", None], "Updating")
+    assert (reasons, recorded.cluster.status.phase) == ([None, "Defragmenting", None], "Ready")
 
 
 def test_recorded_member_is_skipped_if_it_became_the_leader() -> None:
@@ -179,6 +179,34 @@ def test_timeout_is_a_failure_only_if_the_file_did_not_shrink() -> None:
     observed = replace(observed, defragment_result=result)
     assert outcome(observed).startswith("Failed: Defragmenting a-1 freed no space")
     assert outcome(with_reports(observed, "a-1", db_size=500 * MI)).startswith("Running: Defragmenting a-2.")
+
+
+def test_timeout_is_a_success_if_the_file_was_already_compact() -> None:
+    observed = with_reported_status(with_request(cluster(1000, 990)))
+    result = DefragmentResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
+    assert outcome(replace(observed, defragment_result=result)).startswith("Running: Defragmenting a-2.")
+
+
+def test_timeout_means_defragmenting_only_without_evidence_of_the_end() -> None:
+    def reason(observed: Observation) -> str:
+        return make_state(observed).membership.members[1].unhealthy_reason
+
+    observed = with_reported_status(cluster())
+    success = DefragmentResult(attempt=only_step(observed).attempt, error=None)
+    answer = replace(observed.answers["a-1"], linearizable=False, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
+    silent = with_answer(observed, "a-1", replace(answer, status=None, members=None))
+    assert reason(silent) == "Defragmenting"
+    assert reason(with_answer(observed, "a-1", answer)) == "HealthCheckFailed"
+    assert reason(replace(silent, defragment_result=success)) == "HealthCheckFailed"
+    assert outcome(replace(silent, defragment_result=success)).startswith("Running: Waiting to defragment a-2.")
+
+
+def test_cluster_stays_ready_briefly_while_the_last_pod_becomes_ready() -> None:
+    run = {"phase": "Completed", "trigger": "Request", "startedAt": NOW, "finishedAt": NOW}
+    observed = with_pod(with_reported_status(cluster(10, 10, recorded={"run": run})), "a-0", ready=False)
+    assert with_reported_status(observed).cluster.status.phase == "Ready"
+    assert defragmentation_deadlines(make_state(observed), status_of(observed)) == [NOW + timedelta(seconds=30)]
+    assert with_reported_status(replace(observed, at=NOW + timedelta(minutes=1))).cluster.status.phase == "Updating"
 
 
 def test_run_is_canceled_when_its_reason_ends() -> None:

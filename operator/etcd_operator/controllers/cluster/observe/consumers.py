@@ -9,17 +9,17 @@ from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
 from etcd_operator.controllers.cluster.observe.bindings import find_active_bindings
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
-from etcd_operator.controllers.cluster.state.observation import ClusterUsers
+from etcd_operator.controllers.cluster.state.observation import ClusterConsumers
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 
 log = structlog.get_logger(__name__)
 
 
-async def read_users(
+async def read_consumers(
     kube: Reader, cache: WatchCache, watch_namespaces: Sequence[str], live: ObservedObjects, *, refresh: bool
-) -> ClusterUsers | None:
-    """Return the users of a cluster that waits to hibernate. `None` means that they are not needed or are unknown."""
+) -> ClusterConsumers | None:
+    """Return the consumers of a cluster that waits to hibernate. `None` means not needed or unknown."""
     if live.cluster.spec.hibernation != "Enabled" or not live.objects.pods:
         return None
 
@@ -33,6 +33,6 @@ async def read_users(
         bindings = await find_active_bindings(cache, watch_namespaces, live.raw, refresh=refresh)
         backups = await (kube if refresh else cache).scan(ETCDBACKUPS, live.names.namespace, name_if_running)
     except KubeError as error:
-        log.warning("cluster.users_list_failed", error=str(error))
+        log.warning("cluster.consumers_list_failed", error=str(error))
         return None
-    return ClusterUsers(bindings=bindings, backups=tuple(sorted(backups)))
+    return ClusterConsumers(bindings=bindings, backups=tuple(sorted(backups)))
