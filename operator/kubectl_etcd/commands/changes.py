@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.kube.names import Manifest
@@ -57,10 +57,28 @@ def create(kubectl: Kubectl, manifest: Manifest, *, dry_run: bool) -> Manifest:
 
 
 def patch(kubectl: Kubectl, target: Resource, change: Manifest, *, dry_run: bool = False) -> Manifest:
-    """Send a merge patch. It fails if the object was recreated after it was read."""
+    """Send a merge patch. It fails if the object was recreated after it was read.
+
+    Raises `CommandError` if the API server dropped a field, which it does if the installed CRD lacks that field.
+    """
     body = {**change, "metadata": {**change.get("metadata", {}), "uid": target.metadata.uid}}
     name = f"{objects.resource_name(type(target))}/{target.metadata.name}"
-    return kubectl.manifest("patch", name, "--type=merge", f"--patch={json.dumps(body)}", *_write_flags(dry_run))
+    result = kubectl.manifest("patch", name, "--type=merge", f"--patch={json.dumps(body)}", *_write_flags(dry_run))
+    if dropped := list(_dropped_fields(change, result)):
+        raise CommandError(
+            f"The API server dropped {', '.join(dropped)} from the request, because the installed CRD is older than "
+            "this plugin. Upgrade the operator and its CRDs, then run the command again."
+        )
+    return result
+
+
+def _dropped_fields(change: Manifest, result: Manifest) -> Iterator[str]:
+    """Yield the path of each field that the merge patch `change` sets and that `result` lacks."""
+    for key, value in change.items():
+        if isinstance(value, dict):
+            yield from (f"{key}.{path}" for path in _dropped_fields(value, result.get(key, {})))
+        elif value is not None and key not in result:
+            yield key
 
 
 def _write_flags(dry_run: bool) -> list[str]:

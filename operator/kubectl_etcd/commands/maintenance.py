@@ -88,9 +88,14 @@ def hibernate_cluster(kubectl: Kubectl, name: str, options: ChangeOptions, *, fo
 
 def resume_cluster(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
     cluster = objects.get(kubectl, EtcdCluster, name)
-    request = {"spec": {"paused": False, "hibernation": "Disabled"}}
-    result = changes.patch(kubectl, cluster, request, dry_run=options.dry_run)
-    changes.finish(kubectl, EtcdCluster, result, options, verb="resumed", check=progress.until_ready)
+    spec: Manifest = {}
+    if cluster.spec.paused:
+        spec["paused"] = False
+    if cluster.spec.hibernation != "Disabled":
+        spec["hibernation"] = "Disabled"
+    result = changes.patch(kubectl, cluster, {"spec": spec}, dry_run=options.dry_run)
+    verb = "resumed" if spec else "unchanged (not paused or hibernated)"
+    changes.finish(kubectl, EtcdCluster, result, options, verb=verb, check=progress.until_ready)
 
 
 def _new_request(annotation: str) -> Manifest:

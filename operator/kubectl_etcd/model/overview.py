@@ -156,11 +156,19 @@ def next_steps(overview: Overview) -> list[NextStep]:
     if not steps and cluster.status.phase != "Ready":
         steps.append(("Read the conditions and events", f"describe etcdcluster {name}"))
     steps += _rollout_steps(cluster, reasons)
-    if any(condition.type == "SpecWarning" for condition in cluster.status.conditions):
+    if Reason.ROOT_CERTIFICATE_SHARED in reasons:
+        steps.append(("Replace the client CA", _client_rotation_command(cluster)))
+    elif any(condition.type == "SpecWarning" for condition in cluster.status.conditions):
         steps.append(("Review the settings in the warning", f"edit etcdcluster {name}"))
     if backup := failed_backup(overview):
         steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
     return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
+
+
+def _client_rotation_command(cluster: EtcdCluster) -> str:
+    if secret := cluster.spec.tls.client.secret_ref:
+        return f"edit secret {secret.name}"
+    return f"etcd rotate-ca {cluster.metadata.name} --ca client"
 
 
 def _scoped(command: str, scope: str) -> str:

@@ -10,6 +10,7 @@ from kubectl_etcd.cluster import members, objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import restore_backup
+from kubectl_etcd.commands.maintenance import resume_cluster
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ChangeOptions
 from support.plugin import cluster, lost_quorum_status, pod
@@ -26,6 +27,24 @@ def test_confirmation_applies_only_to_the_cluster_that_was_shown(monkeypatch: py
     changes.confirm(KUBECTL, current, [], INTERACTIVE)
     with pytest.raises(CommandError, match="another EtcdCluster"):
         changes.confirm(KUBECTL, other, [], INTERACTIVE)
+
+
+def test_field_that_an_older_crd_drops_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Kubectl, "manifest", lambda *_: {"spec": {"paused": False}})
+    changes.patch(KUBECTL, cluster(), {"spec": {"paused": False, "recovery": {"forceFrom": None}}})
+    with pytest.raises(CommandError, match=r"dropped spec\.hibernation .* Upgrade the operator and its CRDs"):
+        changes.patch(KUBECTL, cluster(), {"spec": {"hibernation": "Enabled"}})
+
+
+@pytest.mark.parametrize(("paused", "expected"), [(True, "resumed"), (False, "unchanged")])
+def test_resume_reports_whether_it_changed_the_cluster(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], paused: bool, expected: str
+) -> None:
+    result = {"kind": "EtcdCluster", "metadata": {"name": "a"}, "spec": {"paused": False}}
+    monkeypatch.setattr(objects, "get", lambda *_: cluster({"paused": paused}))
+    monkeypatch.setattr(Kubectl, "manifest", lambda *_: result)
+    resume_cluster(KUBECTL, "a", INTERACTIVE)
+    assert capsys.readouterr().out.startswith(f"etcdcluster/a {expected}")
 
 
 def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
