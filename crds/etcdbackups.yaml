@@ -523,11 +523,12 @@ spec:
                 warning:
                   description: 'Reason why a complete backup may be unreliable. Corrupt: etcd reported that the
                     data differs between members. WithoutQuorum: the cluster had no quorum, so the latest writes
-                    may be missing.'
+                    may be missing. RestoreNotTested: spec.verify is Restore, but the test restore could not run.'
                   type: string
                   enum:
                     - Corrupt
                     - WithoutQuorum
+                    - RestoreNotTested
                 duration:
                   description: Duration of the backup, from the first byte to the end of verification.
                   type: string

@@ -387,7 +387,8 @@ spec:
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
-                    - message: must be a duration of at least 1m, such as 90m or 336h
+                    - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and
+                        ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
                   description: If true, no new backups start.
@@ -401,7 +402,8 @@ spec:
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
-                    - message: must be a duration of at least 1m, such as 90m or 336h
+                    - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and
+                        ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 retention:
                   description: When to delete EtcdBackups and their stored data. A backup is deleted only if it
@@ -424,7 +426,8 @@ spec:
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - message: must be a duration of at least 1m, such as 90m or 336h
+                        - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s
+                            and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 resources:
                   description: |-

@@ -1169,10 +1169,11 @@ spec:
               warning:
                 description: 'Reason why a complete backup may be unreliable. Corrupt: etcd reported that the data
                   differs between members. WithoutQuorum: the cluster had no quorum, so the latest writes may be
-                  missing.'
+                  missing. RestoreNotTested: spec.verify is Restore, but the test restore could not run.'
                 enum:
                 - Corrupt
                 - WithoutQuorum
+                - RestoreNotTested
                 type: string
             type: object
         required:
@@ -1341,7 +1342,7 @@ spec:
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
-                - message: must be a duration of at least 1m, such as 90m or 336h
+                - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and ms
                   rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
               podTemplate:
                 description: 'Customizations for the pods of new backups.
@@ -1439,7 +1440,8 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration of at least 1m, such as 90m or 336h
+                    - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and
+                        ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 type: object
                 x-kubernetes-validations:
@@ -1469,7 +1471,7 @@ spec:
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
-                - message: must be a duration of at least 1m, such as 90m or 336h
+                - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and ms
                   rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
               store:
                 description: Storage for the backups.
@@ -2913,7 +2915,7 @@ spec:
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration of at least 1m, such as 2h
+                        - message: must be a duration of at least 1m, such as 2h. The units are h, m, s and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                       schedule:
                         description: When the window opens, as a cron expression such as "0 2 * * 6" for Saturdays
@@ -3747,7 +3749,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration of at least 10ms, such as 100ms
+                    - message: must be a duration of at least 10ms, such as 100ms. The units are h, m, s and ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10ms')
                   httpOnClientPort:
                     default: false
@@ -4261,7 +4263,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration of at least 10m, such as 87600h
+                    - message: must be a duration of at least 10m, such as 87600h. The units are h, m, s and ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                   caRenewBefore:
                     default: 8760h
@@ -4269,7 +4271,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration of at least 5m, such as 8760h
+                    - message: must be a duration of at least 5m, such as 8760h. The units are h, m, s and ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
                   certificateDuration:
                     default: 2160h
@@ -4277,7 +4279,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration of at least 10m, such as 2160h
+                    - message: must be a duration of at least 10m, such as 2160h. The units are h, m, s and ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                   client:
                     default:
@@ -4297,7 +4299,7 @@ spec:
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration of at least 1s, such as 10m
+                        - message: must be a duration of at least 1s, such as 10m. The units are h, m, s and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s')
                       caSecretRef:
                         description: 'Secret with the issuer''s root CA certificate in ca.crt, as PEM. Set it if
@@ -4521,7 +4523,7 @@ spec:
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
-                    - message: must be a duration of at least 5m, such as 720h
+                    - message: must be a duration of at least 5m, such as 720h. The units are h, m, s and ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
                 type: object
                 x-kubernetes-validations:

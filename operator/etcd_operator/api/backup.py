@@ -102,9 +102,10 @@ class EtcdBackupStatus(ApiModel):
     """Verification that the backup passed. See spec.verify."""
     encrypted: bool | None = None
     """Whether the stored backup is encrypted for the recipients in spec.encryption."""
-    warning: Literal["Corrupt", "WithoutQuorum"] | None = None
+    warning: Literal["Corrupt", "WithoutQuorum", "RestoreNotTested"] | None = None
     """Reason why a complete backup may be unreliable. Corrupt: etcd reported that the data differs between members.
-    WithoutQuorum: the cluster had no quorum, so the latest writes may be missing.
+    WithoutQuorum: the cluster had no quorum, so the latest writes may be missing. RestoreNotTested: spec.verify is
+    Restore, but the test restore could not run.
     """
     duration: ShortText | None = None
     """Duration of the backup, from the first byte to the end of verification."""

@@ -45,7 +45,7 @@ def min_duration(minimum: str, example: str) -> Rule:
     """Return a rule that requires a duration of at least `minimum`."""
     return Rule(
         f"{is_duration('self')} && duration(self) >= duration('{minimum}')",
-        f"must be a duration of at least {minimum}, such as {example}",
+        f"must be a duration of at least {minimum}, such as {example}. The units are h, m, s and ms",
     )
 
 

@@ -16,6 +16,7 @@ _OUTAGE = "All members stop for the switch. Clients cannot read or write during 
 _BACKUP_WARNINGS = {
     "Corrupt": "Warning: The backup was taken during a CORRUPT alarm. Its data may be incorrect.",
     "WithoutQuorum": "Warning: The backup was taken without a quorum. It may also lack earlier writes.",
+    "RestoreNotTested": "Warning: The test restore of the backup could not run. Only its checksum was verified.",
 }
 
 

@@ -95,6 +95,7 @@ def test_backup_completes_if_its_test_restore_has_no_key() -> None:
     world.settle()
     assert (world.status["phase"], world.status["verified"]) == ("Completed", "Checksum")
     assert world.status["conditions"][0]["reason"] == "RestoreNotTested"
+    assert world.status["warning"] == "RestoreNotTested"
     assert "No private key matches." in world.status["message"]
     assert not world.jobs()
 

@@ -23,7 +23,7 @@ from etcd_operator.core.problem import Problem, sentences
 DELETION_BLOCKED_CONDITION = "DeletionBlocked"
 #: Status fields that are recomputed on every reconcile. All other fields describe the stored backup.
 _RECOMPUTED_FIELDS = {"observed_generation", "phase", "message", "url", "conditions"}
-#: Condition reason and message for each value of `status.warning`.
+#: Condition reason and message for each value of `status.warning` that concerns the data.
 _WARNINGS = {
     "Corrupt": (
         BackupReason.SOURCE_CORRUPT,
@@ -75,6 +75,8 @@ def build_status(observed: Observation, report: BackupReport) -> EtcdBackupStatu
     fields: dict[str, Any] = {}
     if report.phase in ("Completed", "Running"):
         fields = _backup_details(observed) or {"size": _saved_size(observed)}
+    if report.reason == BackupReason.RESTORE_NOT_TESTED:
+        fields = {**fields, "warning": "RestoreNotTested"}
     return EtcdBackupStatus(
         observed_generation=backup.metadata.generation,
         phase=report.phase,
@@ -129,7 +131,7 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     if test_restore_error:
         reason = BackupReason.RESTORE_NOT_TESTED
         sentences.append(f"The test restore could not run: {test_restore_error}")
-    if details["warning"]:
+    if details["warning"] in _WARNINGS:
         reason, warning = _WARNINGS[details["warning"]]
         sentences.append(warning)
     if observed.backup_id != observed.backup.metadata.uid:

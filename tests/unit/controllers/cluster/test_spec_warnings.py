@@ -47,7 +47,7 @@ def etcd_container(**fields: Any) -> dict[str, Any]:
         ({"tls": {**TLS_OFF, "caDuration": "90000h"}}, "SettingIgnored", "spec.tls.caDuration"),
         ({"tls": TLS_OFF, "options": {"extra": {"tls-min-version": "TLS1.3"}}}, "SettingIgnored", "tls-min-version"),
         ({"options": {"autoCompaction": {"mode": "Disabled", "retention": "1h"}}}, "SettingIgnored", "retention"),
-        ({"members": 1, "defragmentation": {"window": {"schedule": "@daily"}}}, "SettingIgnored", "window"),
+        ({"members": 1, "defragmentation": {"window": {"schedule": "@daily"}}}, "SettingIgnored", "to true, or"),
         ({"recovery": {"acceptDataLoss": True}}, "SettingIgnored", "spec.recovery.acceptDataLoss"),
     ],
 )

@@ -292,7 +292,8 @@ spec:
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - message: must be a duration of at least 10ms, such as 100ms
+                        - message: must be a duration of at least 10ms, such as 100ms. The units are h, m, s and
+                            ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10ms')
                       default: 100ms
                     electionTimeout:
@@ -966,7 +967,8 @@ spec:
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
-                            - message: must be a duration of at least 1s, such as 10m
+                            - message: must be a duration of at least 1s, such as 10m. The units are h, m, s and
+                                ms
                               rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s')
                           default: 10m
                       default:
@@ -978,7 +980,8 @@ spec:
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - message: must be a duration of at least 10m, such as 2160h
+                        - message: must be a duration of at least 10m, such as 2160h. The units are h, m, s and
+                            ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                       default: 2160h
                     renewBefore:
@@ -987,7 +990,7 @@ spec:
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - message: must be a duration of at least 5m, such as 720h
+                        - message: must be a duration of at least 5m, such as 720h. The units are h, m, s and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
                       default: 720h
                     caDuration:
@@ -996,7 +999,8 @@ spec:
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - message: must be a duration of at least 10m, such as 87600h
+                        - message: must be a duration of at least 10m, such as 87600h. The units are h, m, s and
+                            ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                       default: 87600h
                     caRenewBefore:
@@ -1004,7 +1008,7 @@ spec:
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
-                        - message: must be a duration of at least 5m, such as 8760h
+                        - message: must be a duration of at least 5m, such as 8760h. The units are h, m, s and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
                       default: 8760h
                   default:
@@ -2255,7 +2259,8 @@ spec:
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
-                            - message: must be a duration of at least 1m, such as 2h
+                            - message: must be a duration of at least 1m, such as 2h. The units are h, m, s and
+                                ms
                               rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                           default: 1h
                         timeZone:

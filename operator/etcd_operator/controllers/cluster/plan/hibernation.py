@@ -90,7 +90,7 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
     if not is_forced and consumers is not None and consumers.bindings:
         return _blocked(
             f"The API servers of ApiServerBinding {_join(consumers.bindings)} use it.",
-            "Scale them to 0, or stop them and delete the bindings.",
+            "Stop the API servers and delete the bindings. For a Deployment or StatefulSet, scaling to 0 is enough.",
             _FORCE_HINT,
         )
     if operation := _unfinished_operation(state):

@@ -176,7 +176,7 @@ def describe_restart_cause(state: ClusterState) -> str:
         )
     if state.desired.is_rolling_out and (version := requested_downgrade(state.observed, state.desired)):
         return f"The cluster is being downgraded from {state.desired.spec.version} to {version}."
-    if state.pending:
+    if state.desired.is_rolling_out and state.pending:
         return f"The spec changed ({', '.join(state.pending)})."
     if state.desired.is_rolling_out and is_rendering_outdated(state.desired):
         return "The operator was upgraded and generates different pods."

@@ -24,6 +24,8 @@ from etcd_operator.core.problem import sentences
 #: How long a sidecar or an init container may take to become ready.
 SIDECAR_START_TIMEOUT = timedelta(minutes=1)
 _CONTAINER_PATH = "spec.podTemplate.spec.containers[etcd]"
+_NO_DEFRAGMENTATION = "spec.defragmentation.automatic is false, or omitted with one member"
+_INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.automatic to true, or remove them."}
 
 
 def spec_warning_condition(state: ClusterState) -> ConditionState | None:
@@ -138,7 +140,8 @@ def _inactive_fields(spec: EtcdClusterSpec) -> Iterator[str]:
     for cause, fields in _disabled_features(spec):
         prefixes = tuple(f"spec.{field}." for field in fields)
         if paths := [path for path in customized if f"{path}.".startswith(prefixes)]:
-            yield f"These fields have no effect while {cause}: {', '.join(paths)}. Remove them."
+            advice = _INACTIVE_FIELD_ADVICE.get(cause, "Remove them.")
+            yield f"These fields have no effect while {cause}: {', '.join(paths)}. {advice}"
 
 
 def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -164,7 +167,7 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
         yield "spec.options.autoCompaction.mode is Disabled", ("options.autoCompaction.retention",)
     if not spec.defragments_automatically:
         fields = ("defragmentation.minUnusedPercent", "defragmentation.minUnusedSize", "defragmentation.window")
-        yield "spec.defragmentation.automatic is false, or omitted with one member", fields
+        yield _NO_DEFRAGMENTATION, fields
     if spec.recovery.force_from is None:
         yield "spec.recovery.forceFrom is not set", ("recovery.acceptDataLoss", "recovery.skipRevisionBump")
 

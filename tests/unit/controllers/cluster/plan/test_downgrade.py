@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.cluster.plan.common.steps import CancelDowngrade, EnableDowngrade
+from etcd_operator.controllers.cluster.plan.rollout import describe_restart_cause
 from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem, has_downgraded_member
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import make_desired, make_state, no_response, observation, with_answer, with_pod, with_spec
@@ -77,6 +78,10 @@ def test_restarts_wait_for_the_storage_of_every_member() -> None:
     migrated = reporting(requested())
     assert "restarts next. The cluster is being downgraded from 3.7.3 to 3.6.16." in only_step(migrated).reason
     assert not plan_for(reporting(migrated, "a-2", storage="3.7.0")).steps
+
+
+def test_waiting_downgrade_is_not_named_as_the_cause_of_another_restart() -> None:
+    assert "spec.version" not in describe_restart_cause(make_state(requested()))
 
 
 def test_no_member_restarts_while_etcd_is_about_to_raise_its_version() -> None:

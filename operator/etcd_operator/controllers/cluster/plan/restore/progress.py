@@ -123,7 +123,7 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
             return failed.model_copy(update=details)
         return failed
     if desired.restore is None or desired.restore.id != request.id:
-        message = f"Waiting for EtcdCluster {desired.names.name} to finish its current operation."
+        message = f"Waiting for EtcdCluster {desired.names.name} to start the request. Its status shows any delay."
         if desired.is_hibernated:
             message = f"Waiting because EtcdCluster {desired.names.name} is hibernated."
         if state.observed.cluster.spec.paused:
