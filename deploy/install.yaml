@@ -4573,7 +4573,8 @@ spec:
                     - Unknown
                     type: string
                   users:
-                    description: The users that the spec and the ApiServerBindings request.
+                    description: The users that the spec and the ApiServerBindings request, and those that the operator
+                      has yet to delete.
                     items:
                       description: The etcd user of an entry of spec.clients or of an ApiServerBinding.
                       properties:
@@ -4582,7 +4583,7 @@ spec:
                           maxLength: 512
                           type: string
                         message:
-                          description: Why the user is refused.
+                          description: Why the user is refused, or what its deletion waits for.
                           maxLength: 4096
                           type: string
                         name:
@@ -4596,11 +4597,13 @@ spec:
                         state:
                           description: 'Pending: the user or its Secret is being written. Applied: both are up to
                             date. Refused: see message. Retained: the binding was deleted, and its API server keeps
-                            access until you delete the Secret. Unknown: etcd''s users cannot be read.'
+                            access until you delete the Secret. Deleting: the user is no longer requested, but still
+                            has access. Unknown: etcd''s users cannot be read.'
                           enum:
                           - Pending
                           - Applied
                           - Retained
+                          - Deleting
                           - Refused
                           - Unknown
                           type: string

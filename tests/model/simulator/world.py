@@ -316,6 +316,7 @@ class World:
         self._check_data()
         self._check_membership()
         self._check_foreign_objects()
+        self._check_replaced_clusters_are_not_foreign()
         assert not self.problems, self.problems
 
     def _track_cutover(self, records: set[str]) -> set[str]:
@@ -389,6 +390,12 @@ class World:
             if kind == CLAIM:
                 pods = [pod["metadata"]["name"] for pod in self.store.all("Pod") if not is_in_memory(pod)]
                 assert not any(f"data-{pod}".startswith(name) for pod in pods), f"unowned claim {name} is mounted"
+
+    def _check_replaced_clusters_are_not_foreign(self) -> None:
+        """Assert that the status never asks to replace a volume because it has the ID from before a cutover."""
+        for cluster_id in self._replaced_clusters:
+            status = (self.cluster or {}).get("status")
+            assert f"another etcd cluster ({cluster_id})" not in str(status), status
 
     def _check_membership(self) -> None:
         """Assert that voters change one at a time, and that none rejoins after losing data."""

@@ -177,7 +177,7 @@ class AccessControlSpec(ApiModel):
 
 
 AccessControlPhase = Literal["Pending", "Revoking", "Enforced", "Disabling", "Unknown"]
-UserState = Literal["Pending", "Applied", "Retained", "Refused", "Unknown"]
+UserState = Literal["Pending", "Applied", "Retained", "Deleting", "Refused", "Unknown"]
 
 
 class UserStatus(ApiModel):
@@ -192,10 +192,10 @@ class UserStatus(ApiModel):
     state: UserState
     """Pending: the user or its Secret is being written. Applied: both are up to date. Refused: see message.
     Retained: the binding was deleted, and its API server keeps access until you delete the Secret.
-    Unknown: etcd's users cannot be read.
+    Deleting: the user is no longer requested, but still has access. Unknown: etcd's users cannot be read.
     """
     message: LongText | None = None
-    """Why the user is refused."""
+    """Why the user is refused, or what its deletion waits for."""
 
 
 class AccessControlStatus(ApiModel):
@@ -209,7 +209,7 @@ class AccessControlStatus(ApiModel):
     authentication_enabled: bool | None = None
     """Whether authentication is enabled in etcd. Omitted if unknown."""
     users: Annotated[tuple[UserStatus, ...], Truncated(512), Field(json_schema_extra=BY_NAME)] = ()
-    """The users that the spec and the ApiServerBindings request."""
+    """The users that the spec and the ApiServerBindings request, and those that the operator has yet to delete."""
 
 
 _PEERS = Annotated[tuple[NetworkPolicyPeer, ...], Field(max_length=32, json_schema_extra=ATOMIC)]

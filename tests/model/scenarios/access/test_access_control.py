@@ -8,6 +8,7 @@ import pytest
 
 from etcd_operator.api.cluster.tls import TLSSpec
 from etcd_operator.controllers.cluster.resources.config_map import etcd_options
+from etcd_operator.controllers.cluster.status.available import MEMBER_STARTUP_GRACE_PERIOD
 from etcd_operator.core.etcd.auth import Access, Action, AuthChange, Permission, role_of
 from etcd_operator.core.etcd.errors import error_from
 from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, SERVING_LABEL, Manifest
@@ -335,6 +336,70 @@ def test_restore_applies_the_spec_before_clients_connect(world: World, had_acces
     crash_after_each_write(world, check)
     assert (world.restore["phase"], status(world)["phase"]) == ("Completed", "Enforced")
     assert world.write()
+
+
+def test_restore_and_rollback_announce_the_second_outage_of_a_single_member(world: World) -> None:
+    apply(world, WEB)
+    world.back_up("old")
+    apply(world, BATCH)
+    world.request_restore("one", "old")
+    run_until(world, lambda: world.restore.get("phase") == "Completed")
+    assert "A short outage follows" in world.restore["message"]
+    world.settle()
+    assert "outage" not in world.restore["message"]
+
+    apply(world, WEB)
+    world.request_restore("one", rollback=True)
+    run_until(world, lambda: world.restore.get("phase") == "RolledBack")
+    assert "A short outage follows" in world.restore["message"]
+    assert not [event for event in world.operator.events if "ForeignVolume" in event]
+
+
+def test_removed_client_is_listed_until_its_user_is_deleted(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply(world, WEB, BATCH)
+    apply(world, BATCH, paused=True)
+    assert allows(world, "web", "/web/a")
+    assert states(world) == {"batch": "Applied", "web": "Deleting"}
+    assert "spec.paused" in status(world)["users"][-1]["message"]
+
+    fail(monkeypatch, "auth_status", error_from("DEADLINE_EXCEEDED", ""))
+    run_until(world, lambda: status(world)["phase"] == "Unknown")
+    assert states(world) == {"batch": "Unknown", "web": "Unknown"}
+
+    monkeypatch.undo()
+    apply(world, BATCH)
+    assert states(world) == {"batch": "Applied"}
+
+
+@pytest.mark.parametrize("change", ["revocation", "rollout"])
+def test_restart_of_the_only_member_is_reported_as_planned(world: World, change: str) -> None:
+    apply(world, WEB, BATCH)
+    messages = set()
+
+    def check() -> None:
+        if (available := condition(world, "Available"))["status"] == "False":
+            messages.add(available["message"])
+
+    if change == "revocation":
+        world.apply(controlled(BATCH))
+    else:
+        world.apply(controlled(WEB, BATCH, options={"autoCompaction": {"mode": "Revision", "retention": "1000"}}))
+    for _ in range(30):
+        world.reconcile()
+        check()
+        world.reconcile()
+        check()
+        world.tick()
+    assert messages == {"The only member is restarting as planned. Requests fail until it is back."}
+
+
+def test_restart_of_the_only_member_is_a_quorum_loss_after_the_grace_period(world: World) -> None:
+    apply(world, WEB, BATCH)
+    world.apply(controlled(BATCH))
+    run_until(world, lambda: "as planned" in condition(world, "Available")["message"])
+    world.now += MEMBER_STARTUP_GRACE_PERIOD
+    world.reconcile()
+    assert "The quorum is lost" in condition(world, "Available")["message"]
 
 
 def test_restore_reports_an_outage_until_the_users_are_applied(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

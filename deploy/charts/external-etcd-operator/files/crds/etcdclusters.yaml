@@ -2941,7 +2941,8 @@ spec:
                       description: Whether authentication is enabled in etcd. Omitted if unknown.
                       type: boolean
                     users:
-                      description: The users that the spec and the ApiServerBindings request.
+                      description: The users that the spec and the ApiServerBindings request, and those that the
+                        operator has yet to delete.
                       type: array
                       maxItems: 512
                       x-kubernetes-list-map-keys:
@@ -2969,16 +2970,18 @@ spec:
                           state:
                             description: 'Pending: the user or its Secret is being written. Applied: both are up
                               to date. Refused: see message. Retained: the binding was deleted, and its API server
-                              keeps access until you delete the Secret. Unknown: etcd''s users cannot be read.'
+                              keeps access until you delete the Secret. Deleting: the user is no longer requested,
+                              but still has access. Unknown: etcd''s users cannot be read.'
                             type: string
                             enum:
                               - Pending
                               - Applied
                               - Retained
+                              - Deleting
                               - Refused
                               - Unknown
                           message:
-                            description: Why the user is refused.
+                            description: Why the user is refused, or what its deletion waits for.
                             type: string
                             maxLength: 4096
                 pendingChanges:

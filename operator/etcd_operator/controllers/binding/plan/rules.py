@@ -183,7 +183,8 @@ def _check_user_exists(observed: Observation, desired: EtcdClientConfig | None) 
     if not observed.is_confined or observed.cluster is None or observed.client_secret_data:
         return None
     status, name = observed.cluster.status.access_control, BindingIdentity.of(observed.raw).user
-    refusal = next((user.message for user in (status.users if status else ()) if user.name == name), None)
+    refused = (user for user in (status.users if status else ()) if user.state == "Refused")
+    refusal = next((user.message for user in refused if user.name == name), None)
     if refusal:
         message = f"{cluster_name(observed)} creates no etcd user for this binding. {refusal}"
         return Problem(reason=Reason.ACCESS_REFUSED, message=message)

@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import (
     member_problem,
 )
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, Observation, Placement
+from etcd_operator.controllers.cluster.state.records.cluster import replaced_ids
 from etcd_operator.controllers.cluster.state.records.members import member_list
 from etcd_operator.controllers.cluster.state.records.volumes import volume_record
 from etcd_operator.core.etcd.errors import ErrorKind
@@ -306,6 +307,8 @@ def _diagnose_foreign_volume(observed: Observation, desired: DesiredCluster, nam
     record = volume_record(claim, name) if claim else None
     if record is None or not desired.cluster_id or record.cluster_id == desired.cluster_id:
         return None
+    if record.cluster_id in replaced_ids(observed):
+        return None  # A restore, a rollback or a quorum recovery updates the claims last.
     return Problem(
         reason=Reason.FOREIGN_VOLUME,
         message=f"PersistentVolumeClaim {observed.names.claim(name)} holds the data of another etcd cluster "

@@ -8,6 +8,8 @@ from etcd_operator.controllers.cluster.state.access_control import (
     requested_users,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.access import stored_identities
+from etcd_operator.core.etcd.auth import Action
 
 
 def access_control_status(state: ClusterState) -> AccessControlStatus | None:
@@ -15,10 +17,12 @@ def access_control_status(state: ClusterState) -> AccessControlStatus | None:
     if not state.desired.wants_access_control and state.desired.access is None:
         return None
     store = state.observed.auth
+    requested = {user.name: _user_status(state, user) for user in requested_users(state)}
+    removed = sorted(_users_to_delete(state) - requested.keys())
     return AccessControlStatus(
         phase=_phase(state),
         authentication_enabled=store.status.enabled if store else None,
-        users=tuple(_user_status(state, user) for user in requested_users(state)),
+        users=(*requested.values(), *(_removed_user_status(state, name) for name in removed)),
     )
 
 
@@ -33,6 +37,26 @@ def _phase(state: ClusterState) -> AccessControlPhase:
     if pending_auth_changes(state, store):
         return "Pending"
     return "Revoking" if record.is_restart_due or record.outdated_pods else "Enforced"
+
+
+def _users_to_delete(state: ClusterState) -> set[str]:
+    """Return the users that the operator has yet to delete. If etcd cannot be read, return all that may exist."""
+    if store := state.observed.auth:
+        return {change.user for change in pending_auth_changes(state, store) if change.action is Action.DELETE_USER}
+    reported = state.observed.cluster.status.access_control
+    return {user.name for user in (reported.users if reported else ()) if user.state != "Refused"}
+
+
+def _removed_user_status(state: ClusterState, name: str) -> UserStatus:
+    """Describe a user that is no longer requested."""
+    bindings = {identity.user: identity.binding for identity in stored_identities(state.observed)}
+    is_paused = state.observed.cluster.spec.paused
+    return UserStatus(
+        name=name,
+        binding=bindings.get(name),
+        state="Deleting" if state.observed.auth else "Unknown",
+        message="The user keeps its access while spec.paused is true." if is_paused else None,
+    )
 
 
 def _user_status(state: ClusterState, user: User) -> UserStatus:

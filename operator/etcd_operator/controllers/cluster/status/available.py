@@ -7,7 +7,7 @@ from etcd_operator.controllers.cluster.plan.common.findings import Findings
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
-from etcd_operator.core.kube.conditions import ConditionState
+from etcd_operator.core.kube.conditions import ConditionState, find_condition
 from etcd_operator.core.problem import sentences
 
 #: How long members may take to start before the status reports a failure.
@@ -84,8 +84,39 @@ def _without_quorum(state: ClusterState, findings: Findings) -> ConditionState:
     if findings.active_recovery:
         return _unavailable(Reason.QUORUM_LOST, findings.active_recovery)
     members = state.membership
+    if _is_only_member_restarting(state, findings):
+        message = "The only member is restarting as planned. Requests fail until it is back."
+        return _unavailable(Reason.QUORUM_LOST, message)
     message = f"The quorum is lost. Writes require {members.quorum_size} of {members.voter_count} voters."
     return _unavailable(Reason.QUORUM_LOST, message, members.unhealthy_message, findings.quorum_loss_advice)
+
+
+def _is_only_member_restarting(state: ClusterState, findings: Findings) -> bool:
+    """Whether a planned restart of the only member explains the outage. The time limit also covers a missing pod."""
+    members = state.membership.members
+    if len(members) != 1 or not is_outage_planned(state, findings, members[0]):
+        return False
+    previous = find_condition(state.observed.cluster.status.conditions, "Available")
+    if previous is None or previous.status != "False":
+        return True
+    return state.observed.at - previous.last_transition_time < MEMBER_STARTUP_GRACE_PERIOD
+
+
+def is_outage_planned(state: ClusterState, findings: Findings, member: MemberState) -> bool:
+    """Whether the member is unavailable because of a defragmentation or a rolling restart, and not for too long."""
+    if member.is_defragmenting:
+        return not findings.members[member.name].slow_defragmentation
+    if not findings.members[member.name].is_restarting or member.problem or _is_reported_unhealthy(state, member):
+        return False
+    pod = member.pod
+    return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < MEMBER_STARTUP_GRACE_PERIOD
+
+
+def _is_reported_unhealthy(state: ClusterState, member: MemberState) -> bool:
+    """Whether the status already reports the member as unhealthy. If so, it stays reported through a restart."""
+    status = state.observed.cluster.status
+    is_degraded = any(condition.reason == Reason.MEMBERS_UNHEALTHY for condition in status.conditions)
+    return is_degraded and any(reported.name == member.name and not reported.healthy for reported in status.members)
 
 
 def _has_pending_pod(member: MemberState) -> bool:

@@ -10,7 +10,7 @@ from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.provided_ca import provided_ca_problems
 from etcd_operator.controllers.cluster.state.proxies import proxy_problem
 from etcd_operator.controllers.cluster.state.trust import signing_ca
-from etcd_operator.controllers.cluster.status.available import CUTOVER_MESSAGE, MEMBER_STARTUP_GRACE_PERIOD, is_starting
+from etcd_operator.controllers.cluster.status.available import CUTOVER_MESSAGE, is_outage_planned, is_starting
 from etcd_operator.controllers.cluster.status.progressing import first_member_problem
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import Problem, sentences
@@ -96,7 +96,7 @@ def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem
     if findings.nospace_alarm:
         return _degraded(Reason.NO_SPACE_ALARM, findings.nospace_alarm)
     members = state.membership
-    if unhealthy := [member for member in members.unhealthy if not _is_outage_planned(state, findings, member)]:
+    if unhealthy := [member for member in members.unhealthy if not is_outage_planned(state, findings, member)]:
         return _degraded(Reason.MEMBERS_UNHEALTHY, *(_describe_unhealthy(findings, member) for member in unhealthy))
     if problem := rejection or findings.reverted_rollout:
         return _degraded(problem.reason, problem.message)
@@ -159,23 +159,6 @@ def _healthy(state: ClusterState, findings: Findings) -> ConditionState:
 def _describe_unhealthy(findings: Findings, member: MemberState) -> str:
     details = findings.members[member.name]
     return sentences(member.unhealthy_message, details.slow_defragmentation, details.healing)
-
-
-def _is_outage_planned(state: ClusterState, findings: Findings, member: MemberState) -> bool:
-    """Whether the member is unavailable because of a defragmentation or a rolling restart, and not for too long."""
-    if member.is_defragmenting:
-        return not findings.members[member.name].slow_defragmentation
-    if not findings.members[member.name].is_restarting or member.problem or _is_reported_unhealthy(state, member):
-        return False
-    pod = member.pod
-    return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < MEMBER_STARTUP_GRACE_PERIOD
-
-
-def _is_reported_unhealthy(state: ClusterState, member: MemberState) -> bool:
-    """Whether the status already reports the member as unhealthy. If so, it stays reported through a restart."""
-    status = state.observed.cluster.status
-    is_degraded = any(condition.reason == Reason.MEMBERS_UNHEALTHY for condition in status.conditions)
-    return is_degraded and any(reported.name == member.name and not reported.healthy for reported in status.members)
 
 
 def _describe_shared_nodes(state: ClusterState) -> str | None:

@@ -172,10 +172,12 @@ def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreP
     match restored.phase:
         case "Completed" if rollback:
             warning = f"The latest writes may be missing, because some data could not be read. {restored.problem}"
-            message = sentences("The cluster serves the pre-restore data again.", warning if restored.problem else "")
+            outcome = "The cluster serves the pre-restore data again."
+            message = sentences(outcome, warning if restored.problem else "", _describe_second_outage(state))
             result = _build_progress(state, restored.id, "RolledBack", message)
         case "Completed":
-            result = _build_progress(state, restored.id, "Completed", "All members have the restored data.")
+            message = sentences("All members have the restored data.", _describe_second_outage(state))
+            result = _build_progress(state, restored.id, "Completed", message)
         case "Failed":
             message = sentences(restored.problem, "The cluster still serves this data.", _describe_remedies(state))
             result = _build_progress(state, restored.id, "Failed", message)
@@ -186,6 +188,14 @@ def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreP
                 state, restored.id, "RollingBack" if rollback else "Starting", _starting_message(state, restored)
             )
     return result.model_copy(update={"cluster_id": state.desired.cluster_id, "revision": revision})
+
+
+def _describe_second_outage(state: ClusterState) -> str | None:
+    """Announce the restart that follows a revocation, if the cluster cannot serve clients during it."""
+    access = state.desired.access
+    if len(state.desired.members) > 1 or access is None or not (access.is_restart_due or access.outdated_pods):
+        return None
+    return "A short outage follows, because the only member restarts to end the watches of clients that lost access."
 
 
 def _starting_message(state: ClusterState, restored: Restored) -> str:
