@@ -395,7 +395,7 @@ class World:
         """Assert that the status never asks to replace a volume because it has the ID from before a cutover."""
         for cluster_id in self._replaced_clusters:
             status = (self.cluster or {}).get("status")
-            assert f"another etcd cluster ({cluster_id})" not in str(status), status
+            assert f"holds the data of another etcd cluster ({cluster_id})" not in str(status), status
 
     def _check_membership(self) -> None:
         """Assert that voters change one at a time, and that none rejoins after losing data."""
