@@ -36,15 +36,15 @@ STATIC_CHECKS = {
 TEST_LAYERS = ("unit", "model", "integration", "e2e")
 LAYERS = (*STATIC_CHECKS, *TEST_LAYERS)
 
-#: Each e2e worker has its own local cluster. A third worker is no faster on two cores.
-E2E_WORKERS = 2
+#: Each e2e worker has its own local cluster. With less than two cores for each, etcd's requests time out.
+E2E_WORKERS = 2 if (os.cpu_count() or 1) >= 4 else 1
 E2E_CLUSTER = "test"
 #: pytest-xdist options. `loadfile` keeps the tests of a file together, because they share servers or clusters.
 PARALLEL = {
     "unit": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
     "model": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
     "integration": ["--numprocesses=2", "--dist=loadfile"],
-    "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"],
+    "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"] if E2E_WORKERS > 1 else [],
 }
 PYTEST = (sys.executable, "-m", "pytest")
 #: pytest's exit code when it selects no test.
@@ -177,7 +177,7 @@ def e2e_cluster(worker: str | None) -> str:
 
 def run_e2e(options: Options) -> Tally:
     """Start the local clusters, run the e2e tests, and remove the clusters unless the user keeps or named them."""
-    workers = [None] if options.arguments else [f"gw{index}" for index in range(E2E_WORKERS)]
+    workers = [None] if options.arguments or E2E_WORKERS == 1 else [f"gw{index}" for index in range(E2E_WORKERS)]
     clusters = [e2e_cluster(worker) for worker in workers]
     try:
         # The image builds install packages, and start before `hack/cluster up` prints this notice.

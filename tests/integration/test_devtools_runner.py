@@ -126,16 +126,18 @@ def cluster_commands(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("argv", "expected"),
+    ("workers", "argv", "expected"),
     [
-        ([], ["up test-gw0", "up test-gw1", "down test-gw0", "down test-gw1"]),
-        (["--", "-x"], ["up test", "down test"]),
-        (["--keep"], ["up test-gw0", "up test-gw1"]),
+        (2, [], ["up test-gw0", "up test-gw1", "down test-gw0", "down test-gw1"]),
+        (1, [], ["up test", "down test"]),
+        (2, ["--", "-x"], ["up test", "down test"]),
+        (2, ["--keep"], ["up test-gw0", "up test-gw1"]),
     ],
 )
 def test_clusters_are_removed_after_an_interrupt_unless_kept(
-    cluster_commands: list[str], argv: list[str], expected: list[str]
+    cluster_commands: list[str], monkeypatch: pytest.MonkeyPatch, workers: int, argv: list[str], expected: list[str]
 ) -> None:
+    monkeypatch.setattr(runner, "E2E_WORKERS", workers)
     with pytest.raises(KeyboardInterrupt):
         runner.run_e2e(runner.parse(argv))
     assert cluster_commands == expected
