@@ -171,7 +171,8 @@ def versions(etcd: Etcd) -> dict[str, str]:
 
 def test_single_member_cluster_serves_without_disruption_budget(etcd: Etcd) -> None:
     etcd.create(members=1)
-    etcd.wait_reconciled()
+    # The cluster is reconciled before the kubelet marks the pod as ready.
+    etcd.wait(lambda observed: kube.is_true(observed, "Ready"), what="the Ready condition")
     _, line = etcd.cluster.kubectl("-n", etcd.namespace, "get", "etcd").splitlines()
     assert line.split()[:-1] == ["a", "1", "1", "0", "a-0", "3.7.3", "Ready"]
     assert etcd.cluster.get("poddisruptionbudgets", etcd.namespace, "a") is None
