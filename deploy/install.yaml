@@ -1788,7 +1788,7 @@ spec:
               phase:
                 description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has a
                   problem, or a backup is overdue. Suspended: spec.suspend is true, or the cluster is hibernated.
-                  Invalid: spec.schedule, spec.timeZone or spec.encryption must be corrected.'
+                  Invalid: a field of the spec must be corrected.'
                 enum:
                 - Active
                 - Degraded
@@ -5719,8 +5719,8 @@ spec:
                   newCluster, which has no current data.
 
 
-                  The snapshot is encrypted for the recipients of the source EtcdBackup. If there are none, it is
-                  encrypted for the keys in spec.decryption, or else for the recipients of a schedule of the cluster.'
+                  The snapshot is encrypted for the recipients of a schedule of the cluster. If there are none,
+                  it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption.'
                 type: boolean
             required:
             - from

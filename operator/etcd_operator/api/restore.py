@@ -113,8 +113,8 @@ class EtcdRestoreSpec(ApiModel):
     """Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be
     taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
 
-    The snapshot is encrypted for the recipients of the source EtcdBackup. If there are none, it is encrypted for the
-    keys in spec.decryption, or else for the recipients of a schedule of the cluster.
+    The snapshot is encrypted for the recipients of a schedule of the cluster. If there are none, it is encrypted for
+    the recipients of the source EtcdBackup, or else for the keys in spec.decryption.
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""

@@ -130,8 +130,8 @@ class EtcdBackupScheduleStatus(ApiModel):
     """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, or a backup is
-    overdue. Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: spec.schedule, spec.timeZone or
-    spec.encryption must be corrected.
+    overdue. Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: a field of the spec must be
+    corrected.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""

@@ -25,7 +25,7 @@ _REFERENCE_DATE = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 class InvalidScheduleError(Exception):
-    """The cron expression, the time zone or a recipient is invalid. The message is shown to the user."""
+    """A field of a schedule or a maintenance window is invalid. The message is shown to the user."""
 
 
 class Timetable:

@@ -544,7 +544,7 @@ spec:
                 phase:
                   description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has
                     a problem, or a backup is overdue. Suspended: spec.suspend is true, or the cluster is hibernated.
-                    Invalid: spec.schedule, spec.timeZone or spec.encryption must be corrected.'
+                    Invalid: a field of the spec must be corrected.'
                   type: string
                   enum:
                     - Active

@@ -392,7 +392,7 @@ spec:
                   description: |-
                     Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
 
-                    The snapshot is encrypted for the recipients of the source EtcdBackup. If there are none, it is encrypted for the keys in spec.decryption, or else for the recipients of a schedule of the cluster.
+                    The snapshot is encrypted for the recipients of a schedule of the cluster. If there are none, it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption.
                   type: boolean
                   default: true
                 rollback:
