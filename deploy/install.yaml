@@ -5026,8 +5026,9 @@ spec:
                   Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients
                   can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated,
                   Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused
-                  is true. QuorumLost: too few members are running to accept writes. Unavailable: clients cannot
-                  write for another reason. Unknown: the operator cannot confirm a quorum.'
+                  is true. QuorumLost: too few members are running to accept writes. Fenced: a migration has stopped
+                  all writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot
+                  confirm a quorum.'
                 enum:
                 - Creating
                 - Ready
@@ -5041,6 +5042,7 @@ spec:
                 - Hibernating
                 - Hibernated
                 - Resuming
+                - Fenced
                 - QuorumLost
                 - Unavailable
                 - Unknown
@@ -5167,8 +5169,11 @@ spec:
                     maxLength: 512
                     type: string
                   revision:
-                    description: Starting revision of the restored data. It is higher than any revision that clients
+                    description: 'Starting revision of the restored data. It is higher than any revision that clients
                       of this cluster have seen.
+
+
+                      A restore for a migration keeps the revision of the backup instead.'
                     type: integer
                   since:
                     description: Time when the restore entered the current state.
@@ -5434,6 +5439,17 @@ spec:
                 required:
                 - identityRef
                 type: object
+              forMigration:
+                default: false
+                description: 'Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
+
+
+                  The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the
+                  restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence.'
+                type: boolean
+                x-kubernetes-validations:
+                - message: 'is immutable: delete this EtcdRestore and create another'
+                  rule: self == oldSelf
               from:
                 description: Backup to restore. Exactly one field must be set. Immutable.
                 properties:
@@ -5733,6 +5749,8 @@ spec:
             - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To undo
                 the restore, delete the EtcdCluster'
               rule: '!has(self.newCluster) || !self.rollback'
+            - message: forMigration requires clusterRef
+              rule: '!has(self.newCluster) || !self.forMigration'
           status:
             description: Observed state of the restore.
             properties:

@@ -96,6 +96,7 @@ class EtcdRestoreSpec(ApiModel):
             "rollback must be false if newCluster is set: a new cluster has no previous data. To undo the restore, "
             "delete the EtcdCluster",
         ),
+        Rule("!has(self.newCluster) || !self.forMigration", "forMigration requires clusterRef"),
     )
 
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE] | None = None
@@ -118,6 +119,12 @@ class EtcdRestoreSpec(ApiModel):
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
+    for_migration: Annotated[bool, _IMMUTABLE] = False
+    """Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
+
+    The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It
+    must be fenced beforehand. A rollback returns to the previous data and lifts the fence.
+    """
 
 
 class RestoreSource(ApiModel):

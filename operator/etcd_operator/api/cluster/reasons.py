@@ -50,6 +50,7 @@ class Reason(StrEnum):
     DATA_LOST = "DataLost"
     CORRUPTION_ALARM = "CorruptionAlarm"
     NO_SPACE_ALARM = "NoSpaceAlarm"
+    FENCED = "Fenced"
     CLIENT_ACCESS_MISSING = "ClientAccessMissing"
 
     # A requested change cannot be applied.

@@ -30,6 +30,8 @@ class RestoreRequest(ApiModel):
     """Private keys for an encrypted backup."""
     rollback: bool = False
     """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
+    for_migration: bool = False
+    """Keep the backup's revisions, history and fence. The cluster must be fenced. Not needed for a rollback."""
     revision: int | None = None
     """etcd revision of the backup, if known."""
     keys: int | None = None
@@ -82,7 +84,10 @@ class RestoreProgress(ApiModel):
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd cluster ID of the restored cluster. Set after the members switch to the restored data."""
     revision: int | None = None
-    """Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen."""
+    """Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen.
+
+    A restore for a migration keeps the revision of the backup instead.
+    """
     since: Time
     """Time when the restore entered the current state."""
 

@@ -31,6 +31,7 @@ ClusterPhase = Literal[
     "Hibernating",
     "Hibernated",
     "Resuming",
+    "Fenced",
     "QuorumLost",
     "Unavailable",
     "Unknown",
@@ -165,6 +166,7 @@ class EtcdClusterStatus(ApiModel):
     Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec.
     Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation.
     Paused: spec.paused is true. QuorumLost: too few members are running to accept writes.
+    Fenced: a migration has stopped all writes.
     Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
     """
     message: LongText | None = None

@@ -2699,7 +2699,7 @@ spec:
                   description: |-
                     State of the cluster in one word. The Available condition reports whether clients can write.
 
-                    Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec. Scaling: members are being added, removed or replaced. Updating: another change is being applied. Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused is true. QuorumLost: too few members are running to accept writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
+                    Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec. Scaling: members are being added, removed or replaced. Updating: another change is being applied. Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused is true. QuorumLost: too few members are running to accept writes. Fenced: a migration has stopped all writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
                   type: string
                   enum:
                     - Creating
@@ -2714,6 +2714,7 @@ spec:
                     - Hibernating
                     - Hibernated
                     - Resuming
+                    - Fenced
                     - QuorumLost
                     - Unavailable
                     - Unknown
@@ -3250,8 +3251,10 @@ spec:
                       type: string
                       maxLength: 512
                     revision:
-                      description: Starting revision of the restored data. It is higher than any revision that clients
-                        of this cluster have seen.
+                      description: |-
+                        Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen.
+
+                        A restore for a migration keeps the revision of the backup instead.
                       type: integer
                     since:
                       description: Time when the restore entered the current state.

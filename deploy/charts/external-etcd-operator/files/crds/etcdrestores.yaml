@@ -76,6 +76,8 @@ spec:
                 - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To
                     undo the restore, delete the EtcdCluster'
                   rule: '!has(self.newCluster) || !self.rollback'
+                - message: forMigration requires clusterRef
+                  rule: '!has(self.newCluster) || !self.forMigration'
               properties:
                 clusterRef:
                   description: |-
@@ -398,6 +400,16 @@ spec:
                 rollback:
                   description: Set to true to return to the data that the cluster had before this restore.
                   type: boolean
+                  default: false
+                forMigration:
+                  description: |-
+                    Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
+
+                    The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence.
+                  type: boolean
+                  x-kubernetes-validations:
+                    - message: 'is immutable: delete this EtcdRestore and create another'
+                      rule: self == oldSelf
                   default: false
             status:
               description: Observed state of the restore.
