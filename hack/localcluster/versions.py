@@ -42,6 +42,8 @@ NODEJS: Final = "24.16.0"
 ETCD: Final = "3.7.3"
 #: All etcd versions that can be built. Versions other than `ETCD` are built on demand.
 ETCD_VERSIONS: Final = ("3.7.3", "3.6.16", "3.5.35")
+#: The oldest etcd whose data can be imported. The operator cannot run it. conda-forge provides it, without etcdutl.
+OLDEST_SOURCE_ETCD: Final = "3.4.16"
 
 #: Kubernetes versions that a local cluster can run -> the etcd version of its control plane.
 #: Before 1.34, kubeadm passes `--experimental-*` flags that etcd 3.7 has removed.

@@ -37,7 +37,9 @@ def api_server(version: str, progress: Progress) -> Path:
 
 
 def etcd(version: str, progress: Progress) -> Path:
-    """Return a directory with etcd, etcdctl and etcdutl."""
+    """Return a directory with etcd, etcdctl and, since 3.5, etcdutl."""
+    if version == versions.OLDEST_SOURCE_ETCD:
+        return conda.ensure_prefix({"etcd": version}, progress) / "bin"
     return gobuild.extra_programs(f"etcd-{version}", progress)
 
 
