@@ -2556,18 +2556,51 @@ spec:
                         - name
                         type: object
                       location:
-                        description: Location of a stored backup, for example one taken in another Kubernetes cluster.
+                        description: Location of a stored backup, for example from another Kubernetes cluster, or
+                          of a snapshot file to import.
                         properties:
                           name:
-                            description: 'Name of the EtcdBackup that created the backup.
+                            description: 'Name of the EtcdBackup that created the backup. Exactly one of name and
+                              snapshot must be set.
 
 
                               The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the
-                              backup is encrypted.'
+                              backup is encrypted. If NAME.json does not exist, a file with this name is imported
+                              as a snapshot.'
                             maxLength: 253
                             minLength: 1
                             pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                             type: string
+                          snapshot:
+                            description: A snapshot file to import, instead of a backup that this operator created.
+                            properties:
+                              allowMissingChecksum:
+                                default: false
+                                description: 'Whether to accept a copy of a member''s file member/snap/db, which
+                                  lacks the checksum that ends a snapshot.
+
+
+                                  Such a copy can lack the member''s latest writes, and damage to its keys and values
+                                  cannot be detected.'
+                                type: boolean
+                              path:
+                                description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                                  The file can be uncompressed, or compressed with gzip, zstd or zip. Its content
+                                  determines the format.'
+                                maxLength: 253
+                                pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                                type: string
+                              sha256:
+                                description: Expected SHA-256 digest of the file as it is stored, which sha256sum
+                                  prints. Any other file is rejected.
+                                maxLength: 64
+                                pattern: ^[0-9A-Fa-f]{64}$
+                                type: string
+                            required:
+                            - path
+                            type: object
                           store:
                             description: Storage that contains the backup.
                             properties:
@@ -2765,8 +2798,10 @@ spec:
                                 isSet)'
                         required:
                         - store
-                        - name
                         type: object
+                        x-kubernetes-validations:
+                        - message: must specify exactly one of name or snapshot
+                          rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
                     type: object
                     x-kubernetes-validations:
                     - message: must specify exactly one of location or backupRef
@@ -5465,18 +5500,50 @@ spec:
                     - name
                     type: object
                   location:
-                    description: Location of a stored backup, for example one taken in another Kubernetes cluster.
+                    description: Location of a stored backup, for example from another Kubernetes cluster, or of
+                      a snapshot file to import.
                     properties:
                       name:
-                        description: 'Name of the EtcdBackup that created the backup.
+                        description: 'Name of the EtcdBackup that created the backup. Exactly one of name and snapshot
+                          must be set.
 
 
                           The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
-                          is encrypted.'
+                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         type: string
+                      snapshot:
+                        description: A snapshot file to import, instead of a backup that this operator created.
+                        properties:
+                          allowMissingChecksum:
+                            default: false
+                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
+                              the checksum that ends a snapshot.
+
+
+                              Such a copy can lack the member''s latest writes, and damage to its keys and values
+                              cannot be detected.'
+                            type: boolean
+                          path:
+                            description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                              The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines
+                              the format.'
+                            maxLength: 253
+                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            type: string
+                          sha256:
+                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                              Any other file is rejected.
+                            maxLength: 64
+                            pattern: ^[0-9A-Fa-f]{64}$
+                            type: string
+                        required:
+                        - path
+                        type: object
                       store:
                         description: Storage that contains the backup.
                         properties:
@@ -5671,8 +5738,10 @@ spec:
                             isSet)'
                     required:
                     - store
-                    - name
                     type: object
+                    x-kubernetes-validations:
+                    - message: must specify exactly one of name or snapshot
+                      rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
                   scheduleRef:
                     description: An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
                       when the restore starts.
@@ -5892,15 +5961,45 @@ spec:
                     description: Location of the backup.
                     properties:
                       name:
-                        description: 'Name of the EtcdBackup that created the backup.
+                        description: 'Name of the EtcdBackup that created the backup. Exactly one of name and snapshot
+                          must be set.
 
 
                           The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
-                          is encrypted.'
+                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         type: string
+                      snapshot:
+                        description: A snapshot file to import, instead of a backup that this operator created.
+                        properties:
+                          allowMissingChecksum:
+                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
+                              the checksum that ends a snapshot.
+
+
+                              Such a copy can lack the member''s latest writes, and damage to its keys and values
+                              cannot be detected.'
+                            type: boolean
+                          path:
+                            description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                              The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines
+                              the format.'
+                            maxLength: 253
+                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            type: string
+                          sha256:
+                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                              Any other file is rejected.
+                            maxLength: 64
+                            pattern: ^[0-9A-Fa-f]{64}$
+                            type: string
+                        required:
+                        - path
+                        type: object
                       store:
                         description: Storage that contains the backup.
                         properties:
@@ -6089,8 +6188,10 @@ spec:
                             isSet)'
                     required:
                     - store
-                    - name
                     type: object
+                    x-kubernetes-validations:
+                    - message: must specify exactly one of name or snapshot
+                      rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
                   recipients:
                     description: Public keys that the backup is encrypted for, if it is known to be encrypted.
                     items:

@@ -82,7 +82,7 @@ class RestoreFrom(ApiModel):
     schedule_ref: LocalObjectReference | None = None
     """An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts."""
     location: BackupLocation | None = None
-    """Location of a stored backup, for example one taken in another Kubernetes cluster."""
+    """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
 
 
 class EtcdRestoreSpec(ApiModel):
@@ -256,7 +256,10 @@ class EtcdRestore(ApiModel):
         The store is not included, because its address and credentials can change in a migration. IDs are stored on
         volumes, so changing this computation would repeat finished restores.
         """
-        source = self.spec.from_.backup_ref or self.spec.from_.schedule_ref or self.spec.from_.location
-        cluster = self.spec.cluster_ref or self.spec.new_cluster
-        names = "/".join(reference.name for reference in (cluster, source) if reference)
-        return f"{self.metadata.name}-{hashlib.sha256(names.encode()).hexdigest()[:8]}"
+        source = self.spec.from_
+        references = (self.spec.cluster_ref, self.spec.new_cluster, source.backup_ref, source.schedule_ref)
+        names = [reference.name for reference in references if reference]
+        if source.location:
+            # A snapshot's other fields are left out, so that adding a digest does not repeat the restore.
+            names.append(source.location.stored_name)
+        return f"{self.metadata.name}-{hashlib.sha256('/'.join(names).encode()).hexdigest()[:8]}"

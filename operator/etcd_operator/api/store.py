@@ -4,9 +4,9 @@ Secrets and claims are looked up in the namespace of the resource that specifies
 is specific to one Kubernetes cluster.
 """
 
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Self
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule
 from etcd_operator.api.cel import exactly_one_of
@@ -15,6 +15,9 @@ from etcd_operator.api.cel import exactly_one_of
 _PATH_SEGMENT = "[A-Za-z0-9_=][A-Za-z0-9._=-]*"
 _Prefix = Annotated[str, Field(max_length=256, pattern=f"^({_PATH_SEGMENT}/)*({_PATH_SEGMENT})?$")]
 _Directory = Annotated[str, Field(max_length=256, pattern=f"^({_PATH_SEGMENT}(/{_PATH_SEGMENT})*)?$")]
+#: Other tools put timestamps and host names in file names. `$` is excluded, because the kubelet expands `$(VARIABLE)`.
+_FILE_SEGMENT = "[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*"
+_FilePath = Annotated[str, Field(max_length=253, pattern=f"^{_FILE_SEGMENT}(/{_FILE_SEGMENT})*$")]
 _Bucket = Annotated[str, Field(min_length=1, max_length=222, pattern="^[A-Za-z0-9][A-Za-z0-9._-]*$")]
 #: A DNS name, an IPv4 address, or an IPv6 address in brackets.
 _HOST_PATTERN = r"([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])"
@@ -125,13 +128,47 @@ class Store(ApiModel):
     """A PersistentVolumeClaim in the same namespace."""
 
 
+class SnapshotFile(ApiModel):
+    """A snapshot that another tool wrote, such as `etcdctl snapshot save`."""
+
+    path: _FilePath
+    """Path of the file, relative to the store's prefix or directory.
+
+    The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+    """
+    sha256: Annotated[str, Field(max_length=64, pattern="^[0-9A-Fa-f]{64}$")] | None = None
+    """Expected SHA-256 digest of the file as it is stored, which sha256sum prints. Any other file is rejected."""
+    allow_missing_checksum: bool = False
+    """Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+    Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+    """
+
+
 class BackupLocation(ApiModel):
     """Location of a stored backup. It is sufficient to restore the backup in another Kubernetes cluster."""
 
+    rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("name", "snapshot"),)
+
     store: Store
     """Storage that contains the backup."""
-    name: BackupName
-    """Name of the EtcdBackup that created the backup.
+    name: BackupName | None = None
+    """Name of the EtcdBackup that created the backup. Exactly one of name and snapshot must be set.
 
-    The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
+    The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json
+    does not exist, a file with this name is imported as a snapshot.
     """
+    snapshot: SnapshotFile | None = None
+    """A snapshot file to import, instead of a backup that this operator created."""
+
+    @model_validator(mode="after")
+    def _check_name_or_snapshot(self) -> Self:
+        """Repeat the CRD's rule, because a location is also read from an annotation."""
+        if (self.name is None) == (self.snapshot is None):
+            raise ValueError("must specify exactly one of name or snapshot")
+        return self
+
+    @property
+    def stored_name(self) -> str:
+        """The name of the backup, or the path of the snapshot file."""
+        return self.snapshot.path if self.snapshot else str(self.name)

@@ -98,7 +98,7 @@ class BackupSource(ApiModel):
     rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("location", "backupRef"),)
 
     location: BackupLocation | None = None
-    """Location of a stored backup, for example one taken in another Kubernetes cluster."""
+    """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
     backup_ref: LocalObjectReference | None = None
     """An EtcdBackup in the same namespace. Bootstrap waits until it exists and is Completed."""
 

@@ -106,7 +106,7 @@ class EtcdRestoreController(BaseController[Memory]):
             )
             return
         assert step.request.location is not None
-        message = f"Restoring backup {step.request.location.name} to EtcdCluster {observed.cluster_name}."
+        message = f"Restoring backup {step.request.location.stored_name} to EtcdCluster {observed.cluster_name}."
         warning = f" No safety snapshot was taken. {step.snapshot_error}" if step.snapshot_error else ""
         self._events.emit(observed.raw, "Warning" if warning else "Normal", "Restoring", message + warning)
 

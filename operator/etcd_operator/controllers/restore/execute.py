@@ -53,7 +53,7 @@ def safety_snapshot(observed: Observation, name: str) -> Manifest:
     annotations = {}
     if observed.snapshot_recipients:
         spec["encryption"] = {"recipients": list(observed.snapshot_recipients)}
-    elif observed.restore.spec.from_.location:
+    elif observed.restore.spec.from_.location and observed.source.location.name:
         annotations[RESTORE_SOURCE] = observed.source.location.name
     return {
         "apiVersion": f"{GROUP}/v1alpha1",

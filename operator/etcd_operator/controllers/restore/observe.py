@@ -110,7 +110,7 @@ async def _find_schedule_recipients(kube: Kube, observed: Observation) -> tuple[
 
 async def _find_damaged_backup(kube: Kube, observed: Observation) -> Manifest | None:
     """See `Observation.damaged_backup`. The digest rules out a different backup that has the same name."""
-    if not observed.damage or not isinstance(observed.source, RestoreSource):
+    if not observed.damage or not isinstance(observed.source, RestoreSource) or not observed.source.location.name:
         return None
     raw = await kube.get(ETCDBACKUPS, observed.restore.metadata.namespace, observed.source.location.name)
     if raw is None or not observed.source.sha256:

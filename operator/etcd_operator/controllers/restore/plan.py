@@ -225,7 +225,9 @@ def _target_version(observed: Observation) -> str:
 def _check_identity(observed: Observation) -> RestoreStep | None:
     """Wait for a matching private key. For a location, only the program that downloads the backup can compare it."""
     assert isinstance(observed.source, RestoreSource)
-    problem = identity_problem(observed.source.location.name, observed.source.recipients or (), observed.identity)
+    problem = identity_problem(
+        observed.source.location.stored_name, observed.source.recipients or (), observed.identity
+    )
     return replace(problem, requeue_after=IDENTITY_POLL_SECONDS) if problem and observed.identity else problem
 
 
@@ -234,7 +236,7 @@ def _record_source(observed: Observation) -> RestoreStep | None:
     if observed.restore.status.source:
         return None
     assert isinstance(observed.source, RestoreSource)
-    message = f"Selected backup {observed.source.location.name}."
+    message = f"Selected backup {observed.source.location.stored_name}."
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
 

@@ -95,7 +95,7 @@ class Observation:
         if progress is None or progress.reason != ErrorCode.BACKUP_DAMAGED:
             return ""
         # The user can point a new EtcdCluster at another backup.
-        is_our_backup = isinstance(self.source, RestoreSource) and progress.backup == self.source.location.name
+        is_our_backup = isinstance(self.source, RestoreSource) and progress.backup == self.source.location.stored_name
         return (progress.error or progress.message) if is_our_backup else ""
 
     @property

@@ -49,7 +49,7 @@ def build_status(observed: Observation, step: RestoreStep) -> EtcdRestoreStatus:
         phase=phase,
         message=message,
         cluster=observed.cluster_name,
-        backup=source.location.name if source else None,
+        backup=source.location.stored_name if source else None,
         source=source,
         safety_snapshot=snapshot,
         size=Quantity.from_bytes(source.snapshot_bytes) if source and source.snapshot_bytes else None,

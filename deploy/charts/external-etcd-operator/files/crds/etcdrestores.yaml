@@ -161,11 +161,14 @@ spec:
                           minLength: 1
                           maxLength: 253
                     location:
-                      description: Location of a stored backup, for example one taken in another Kubernetes cluster.
+                      description: Location of a stored backup, for example from another Kubernetes cluster, or
+                        of a snapshot file to import.
                       type: object
                       required:
                         - store
-                        - name
+                      x-kubernetes-validations:
+                        - message: must specify exactly one of name or snapshot
+                          rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
                       properties:
                         store:
                           description: Storage that contains the backup.
@@ -359,13 +362,40 @@ spec:
                                   default: ''
                         name:
                           description: |-
-                            Name of the EtcdBackup that created the backup.
+                            Name of the EtcdBackup that created the backup. Exactly one of name and snapshot must be set.
 
-                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
+                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                        snapshot:
+                          description: A snapshot file to import, instead of a backup that this operator created.
+                          type: object
+                          required:
+                            - path
+                          properties:
+                            path:
+                              description: |-
+                                Path of the file, relative to the store's prefix or directory.
+
+                                The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            sha256:
+                              description: Expected SHA-256 digest of the file as it is stored, which sha256sum
+                                prints. Any other file is rejected.
+                              type: string
+                              maxLength: 64
+                              pattern: ^[0-9A-Fa-f]{64}$
+                            allowMissingChecksum:
+                              description: |-
+                                Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+                                Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+                              type: boolean
+                              default: false
                 decryption:
                   description: Private keys, which an encrypted backup requires. A change has no effect after the
                     phase Staging has begun.
@@ -480,7 +510,9 @@ spec:
                       type: object
                       required:
                         - store
-                        - name
+                      x-kubernetes-validations:
+                        - message: must specify exactly one of name or snapshot
+                          rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
                       properties:
                         store:
                           description: Storage that contains the backup.
@@ -668,13 +700,39 @@ spec:
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                         name:
                           description: |-
-                            Name of the EtcdBackup that created the backup.
+                            Name of the EtcdBackup that created the backup. Exactly one of name and snapshot must be set.
 
-                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
+                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                        snapshot:
+                          description: A snapshot file to import, instead of a backup that this operator created.
+                          type: object
+                          required:
+                            - path
+                          properties:
+                            path:
+                              description: |-
+                                Path of the file, relative to the store's prefix or directory.
+
+                                The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            sha256:
+                              description: Expected SHA-256 digest of the file as it is stored, which sha256sum
+                                prints. Any other file is rejected.
+                              type: string
+                              maxLength: 64
+                              pattern: ^[0-9A-Fa-f]{64}$
+                            allowMissingChecksum:
+                              description: |-
+                                Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+                                Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+                              type: boolean
                     time:
                       description: Time when the backup was taken, if known.
                       type: string

@@ -119,7 +119,7 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         if request.rollback:
             return failed.model_copy(update={"reason": ROLLBACK_FAILED})
         if desired.restore and desired.restore.error_code and request.location:
-            details = {"reason": desired.restore.error_code, "backup": request.location.name, "error": cause}
+            details = {"reason": desired.restore.error_code, "backup": request.location.stored_name, "error": cause}
             return failed.model_copy(update=details)
         return failed
     if desired.restore is None or desired.restore.id != request.id:

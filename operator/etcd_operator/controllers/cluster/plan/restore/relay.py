@@ -25,11 +25,11 @@ RELAY_NODE_TIMEOUT = timedelta(seconds=60)
 def backup_access(state: ClusterState, location: BackupLocation) -> StoreAccess | None:
     """Return how staging pods reach the backup, or `None` if it is on a volume and the relay is not ready."""
     if location.store.volume is None:
-        return store_access(location.store, location.name)
+        return store_access(location.store, location.stored_name)
     pod = find_relay_pod(state)
     if pod is None or not is_serving(pod, RELAY_CONTAINER) or pod.is_terminating:
         return None
-    return relay_access(state.desired, pod.raw, location.name)
+    return relay_access(state.desired, pod.raw, location.stored_name)
 
 
 def create_relay(state: ClusterState, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:

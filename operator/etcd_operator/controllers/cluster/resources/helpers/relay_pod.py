@@ -27,7 +27,7 @@ _CERTIFICATE_PATH = "/tls/peer"
 
 def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, directory_id: str) -> Manifest:
     """Build the relay pod, with the same user and node placement as the pods that write backups."""
-    store = store_access(location.store, location.name)
+    store = store_access(location.store, location.stored_name)
     relay = _access(desired, address="$(POD_IP)", token="$(POD_UID)")
     pod_env = [
         {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
