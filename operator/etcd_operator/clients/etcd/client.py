@@ -183,12 +183,17 @@ class EtcdClient:
         request = rpc.MoveLeaderRequest(targetID=target_id)
         await self._call(endpoint, "Maintenance", "MoveLeader", request, rpc.MoveLeaderResponse, timeout)
 
+    async def raise_alarm(self, endpoint: Endpoint, alarm: Alarm, *, timeout: float = 5.0) -> None:
+        """Activate an alarm, unless it is active. Raises ValueError for AlarmKind.OTHER.
+
+        The member has applied the alarm when it responds. After a timeout, it may still be applied.
+        """
+        request = _alarm_request(rpc.AlarmRequest.ACTIVATE, alarm)
+        await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
+
     async def disarm(self, endpoint: Endpoint, alarm: Alarm, *, timeout: float = 5.0) -> None:
         """Clear an alarm, which recurs if its cause remains. Raises ValueError for AlarmKind.OTHER."""
-        if alarm.kind is AlarmKind.OTHER:
-            raise ValueError("only alarms of a known kind can be disarmed")
-        kind = rpc.NOSPACE if alarm.kind is AlarmKind.NOSPACE else rpc.CORRUPT
-        request = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=alarm.member_id, alarm=kind)
+        request = _alarm_request(rpc.AlarmRequest.DEACTIVATE, alarm)
         await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
 
     async def defragment(self, endpoint: Endpoint, *, timeout: float = 10.0) -> None:
@@ -430,6 +435,13 @@ def _target(address: str) -> str:
     except ValueError:
         return f"dns:///{address}"
     return f"ipv{version}:{address}"
+
+
+def _alarm_request(action: int, alarm: Alarm) -> Any:
+    if alarm.kind is AlarmKind.OTHER:
+        raise ValueError("only alarms of a known kind can be raised or disarmed")
+    kind = rpc.NOSPACE if alarm.kind is AlarmKind.NOSPACE else rpc.CORRUPT
+    return rpc.AlarmRequest(action=action, memberID=alarm.member_id, alarm=kind)
 
 
 def _auth_request(change: AuthChange) -> Any:

@@ -49,12 +49,17 @@ class ErrorCode(StrEnum):
     DATA_NOT_FOUND = "DataNotFound"
     DECRYPTION_KEY_MISSING = "DecryptionKeyMissing"
     ETCD_ERROR = "EtcdError"
+    FENCE_LIFTED = "FenceLifted"
     INSUFFICIENT_SPACE = "InsufficientSpace"
     INTERRUPTED = "Interrupted"
     INVALID_ARGUMENT = "InvalidArgument"
     MANIFEST_UNREADABLE = "ManifestUnreadable"
+    SOURCE_ALARM = "SourceAlarm"
+    SOURCE_CHANGED = "SourceChanged"
     STORE_ERROR = "StoreError"
+    TARGET_NOT_FENCED = "TargetNotFenced"
     VERIFICATION_FAILED = "VerificationFailed"
+    WRONG_CLUSTER = "WrongCluster"
     UNKNOWN = "Unknown"
 
 

@@ -1,0 +1,1 @@
+"""Migration logic that the operator, the agent and the plugin share."""
