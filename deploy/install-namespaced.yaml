@@ -135,6 +135,17 @@ rules:
   - get
   - list
   - watch
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - externaletcd.io
+  resources:
+  - etcdmigrations
+  verbs:
+  - get
+  - list
+  - watch
   - patch
 - apiGroups:
   - ''
@@ -150,7 +161,9 @@ rules:
   - get
   - list
   - watch
+  - create
   - patch
+  - delete
 - apiGroups:
   - externaletcd.io
   resources:
@@ -185,6 +198,7 @@ rules:
   - etcdbackupschedules/status
   - etcdrestores/status
   - apiserverbindings/status
+  - etcdmigrations/status
   verbs:
   - patch
 - apiGroups:
@@ -237,6 +251,7 @@ rules:
   - get
   - list
   - watch
+  - create
   - patch
   - delete
 - apiGroups:

@@ -5371,6 +5371,659 @@ metadata:
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+  name: etcdmigrations.externaletcd.io
+spec:
+  group: externaletcd.io
+  names:
+    categories:
+    - externaletcd
+    kind: EtcdMigration
+    listKind: EtcdMigrationList
+    plural: etcdmigrations
+    shortNames:
+    - etcdmigration
+    singular: etcdmigration
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Target EtcdCluster
+      jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - description: Size of the source's database
+      jsonPath: .status.source.size
+      name: Size
+      type: string
+    - description: Estimated downtime
+      jsonPath: .status.estimatedDowntime
+      name: Estimate
+      type: string
+    - description: Whether the source rejects writes
+      jsonPath: .status.conditions[?(@.type=='SourceFenced')].status
+      name: Fenced
+      type: string
+    - description: Current phase
+      jsonPath: .status.phase
+      name: Status
+      type: string
+    - description: Time since creation
+      jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Details of the phase
+      jsonPath: .status.message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: 'EtcdMigration moves the data of a running etcd cluster into an empty EtcdCluster.
+
+
+          It only checks the source until you set spec.cutover to true. Deleting it during a cutover cancels the
+          cutover, unless the phase is Switching. Deleting a completed migration changes neither the source nor
+          the target.'
+        properties:
+          apiVersion:
+            description: externaletcd.io/v1alpha1.
+            type: string
+          kind:
+            description: EtcdMigration.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: Desired state of the migration.
+            properties:
+              clusterRef:
+                description: 'The target: an empty EtcdCluster in the same namespace. Helper pods use its spec.helpers.
+                  Immutable.'
+                properties:
+                  name:
+                    description: Name of the object.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'is immutable: delete this EtcdMigration and create another'
+                  rule: self == oldSelf
+              cutover:
+                default: false
+                description: 'Change to true to stop all writes to the source, copy its data, and open the target.
+                  Change back to false to cancel, which is possible until the phase is Switching.
+
+
+                  An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot
+                  cause an outage.'
+                type: boolean
+              fenceTimeout:
+                default: 10m
+                description: Maximum time from the phase Copying to the phase Switching. When it expires, the operator
+                  aborts the cutover and the source accepts writes again. You can extend it during a cutover.
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration between 30s and 24h, such as 10m
+                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') && duration(self)
+                    <= duration('24h')
+              kubeadm:
+                description: A kubeadm control plane whose API servers switch from the source to the target. The
+                  operator creates an ApiServerBinding with the name of this EtcdMigration. Immutable during and
+                  after a cutover.
+                properties:
+                  agent:
+                    description: Customizations for the pod that edits the manifest on each control plane node.
+                    properties:
+                      podTemplate:
+                        description: Customizations for the pods. A container named helper is merged into each of
+                          the operator's containers.
+                        properties:
+                          metadata:
+                            description: Labels and annotations for the pods.
+                            properties:
+                              annotations:
+                                additionalProperties:
+                                  maxLength: 16384
+                                  type: string
+                                description: Additional pod annotations. They cannot override annotations that the
+                                  operator sets.
+                                maxProperties: 64
+                                type: object
+                              labels:
+                                additionalProperties:
+                                  maxLength: 63
+                                  type: string
+                                description: Additional pod labels. They cannot override labels that the operator
+                                  sets.
+                                maxProperties: 64
+                                type: object
+                            type: object
+                          spec:
+                            description: "Partial pod spec that is merged into the generated one, as with kubectl\
+                              \ patch. Objects are merged. Lists such as containers and volumes are merged by name,\
+                              \ and other lists are replaced. A null value removes a field.\n\n    spec:\n     \
+                              \ nodeSelector: {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect:\
+                              \ NoSchedule}]\n      priorityClassName: system-cluster-critical\n      containers:\n\
+                              \      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\nYou\
+                              \ cannot override the command, image, ports or probes of the operator's containers,\
+                              \ or the pod's host name, restart policy or network settings.\n\nThe whole template\
+                              \ can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          userIDs:
+                            description: 'Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets
+                              them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission
+                              controller, such as OpenShift''s security context constraints.
+
+
+                              If omitted, the value is inherited from the members, whose default is Operator.'
+                            enum:
+                            - Operator
+                            - Platform
+                            type: string
+                        type: object
+                      resources:
+                        description: 'Compute resources of each container. They replace the defaults, which have
+                          small requests and set both limits.
+
+
+                          Restores, test restores and quorum recovery run etcd in a helper pod. They can need as
+                          much memory as a member.'
+                        properties:
+                          limits:
+                            additionalProperties:
+                              anyOf:
+                              - type: integer
+                              - type: string
+                              maxLength: 32
+                              pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                              x-kubernetes-int-or-string: true
+                            description: Maximum resources that the container can use. For etcd, allow memory of
+                              at least three times the database size, and avoid a CPU limit, because throttling
+                              can cause leader elections.
+                            maxProperties: 8
+                            type: object
+                          requests:
+                            additionalProperties:
+                              anyOf:
+                              - type: integer
+                              - type: string
+                              maxLength: 32
+                              pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                              x-kubernetes-int-or-string: true
+                            description: Resources that the scheduler reserves for the container. If only limits
+                              are set, requests default to them.
+                            maxProperties: 8
+                            type: object
+                        type: object
+                    type: object
+                  endpoints:
+                    default: Proxy
+                    description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the
+                      EtcdCluster. Members lists every member.
+                    enum:
+                    - Proxy
+                    - Members
+                    type: string
+                  kubeconfigRef:
+                    description: Secret in the binding's namespace with an administrator kubeconfig for the target
+                      cluster. Credentials must be embedded. Credential plugins and file references are not allowed.
+                    properties:
+                      key:
+                        default: kubeconfig
+                        description: Key in the Secret that contains the kubeconfig.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[-._a-zA-Z0-9]+$
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Labels that select the nodes that run kube-apiserver.
+                    maxProperties: 8
+                    type: object
+                  prefix:
+                    default: /registry
+                    description: Key prefix that the API servers use (--etcd-prefix).
+                    maxLength: 256
+                    minLength: 2
+                    pattern: ^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$
+                    type: string
+                  readyTimeout:
+                    default: 3m
+                    description: Timeout for an API server to become ready. If it expires, the node's previous manifest
+                      is restored.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration between 30s and 1h, such as 3m
+                      rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') &&
+                        duration(self) <= duration('1h')
+                required:
+                - kubeconfigRef
+                type: object
+              source:
+                description: The etcd cluster to copy. Its data is never changed or deleted. Immutable during and
+                  after a cutover.
+                properties:
+                  endpoints:
+                    description: 'Client URLs of the members, such as https://192.0.2.1:2379.
+
+
+                      Address the members directly. Fenced members are not ready, so a Service or a load balancer
+                      stops routing to them.'
+                    items:
+                      maxLength: 300
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379
+                        rule: self.matches(r'^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}/?$')
+                    maxItems: 9
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  passwordRef:
+                    description: Secret with the keys username and password. The user needs the root role.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  tlsRef:
+                    description: Secret with the source's CA in ca.crt and, optionally, a client certificate in
+                      tls.crt and tls.key.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - endpoints
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .endpoints
+                  message: must all have the same scheme
+                  rule: self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))
+                - fieldPath: .tlsRef
+                  message: has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints,
+                    or omit tlsRef
+                  rule: '!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
+            required:
+            - source
+            - clusterRef
+            type: object
+          status:
+            description: Observed state of the migration.
+            properties:
+              attempt:
+                description: The record of the current or most recent cutover.
+                properties:
+                  abort:
+                    description: Why the cutover was aborted.
+                    properties:
+                      message:
+                        description: Human-readable description, including any action to take.
+                        maxLength: 4096
+                        type: string
+                      reason:
+                        description: Machine-readable cause, in CamelCase.
+                        maxLength: 512
+                        type: string
+                    required:
+                    - reason
+                    - message
+                    type: object
+                  copyStartedAt:
+                    description: Time when the phase Copying began. If it is omitted, this cutover has not fenced
+                      the source.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  fenceID:
+                    description: The fence is a CORRUPT alarm for this member ID, in hexadecimal. No member has
+                      the ID.
+                    maxLength: 512
+                    type: string
+                  fencedRevision:
+                    description: Revision of the fenced source, which the snapshot has.
+                    type: integer
+                  id:
+                    description: Identifies the cutover in the names of its objects.
+                    maxLength: 512
+                    type: string
+                  liftedAt:
+                    description: Time when the operator confirmed that the source's fence is lifted.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  targetClusterID:
+                    description: etcd cluster ID of the empty target, in hexadecimal. The copy has another one.
+                    maxLength: 512
+                    type: string
+                  targetUID:
+                    description: UID of the EtcdCluster. The cutover does not continue with a recreated one.
+                    maxLength: 512
+                    type: string
+                required:
+                - id
+                - fenceID
+                - targetUID
+                - targetClusterID
+                type: object
+              binding:
+                description: Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration
+                  is deleted.
+                maxLength: 512
+                type: string
+              blockers:
+                description: Problems that prevent a cutover.
+                items:
+                  description: A result of the preflight checks.
+                  properties:
+                    message:
+                      description: Human-readable description, including any action to take.
+                      maxLength: 4096
+                      type: string
+                    reason:
+                      description: Machine-readable cause, in CamelCase.
+                      maxLength: 512
+                      type: string
+                  required:
+                  - reason
+                  - message
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+              conditions:
+                description: 'Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks
+                  found no blocker. SourceFenced: the source rejects writes. It is Unknown while the fence is being
+                  set or lifted. Degraded: a problem needs attention.'
+                items:
+                  description: One aspect of the current state of the object.
+                  properties:
+                    lastTransitionTime:
+                      description: Time when the status of the condition last changed.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    message:
+                      description: Human-readable description of the current state and of any action to take.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The metadata.generation that this condition is based on.
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status, in CamelCase.
+                      maxLength: 512
+                      type: string
+                    status:
+                      description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, such as Available.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - type
+                  - status
+                  - reason
+                  - message
+                  - lastTransitionTime
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              cutoverAllowed:
+                description: Whether the operator has seen spec.cutover set to false since the object's creation
+                  or its last cutover. Only then does true start a cutover.
+                type: boolean
+              deadline:
+                description: Time when the operator aborts the cutover, unless the phase is Switching by then.
+                format: date-time
+                maxLength: 64
+                type: string
+              estimatedDowntime:
+                description: Rough estimate of the time during which neither the source nor the target accepts writes.
+                maxLength: 32
+                type: string
+              fencedAt:
+                description: Time when the source stopped accepting writes. It is reported after the snapshot is
+                  saved.
+                format: date-time
+                maxLength: 64
+                type: string
+              liftFenceCommand:
+                description: Command that makes the source accept writes again if the operator is unavailable. It
+                  is shown only while running it loses no data.
+                maxLength: 4096
+                type: string
+              message:
+                description: Human-readable details of the phase, including any action to take.
+                maxLength: 4096
+                type: string
+              observedGeneration:
+                description: The metadata.generation that this status is based on.
+                type: integer
+              openedAt:
+                description: Time when the operator saw the target open for writes.
+                format: date-time
+                maxLength: 64
+                type: string
+              phase:
+                description: 'Phase of the migration.
+
+
+                  Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing
+                  has changed yet. Preparing: the cutover has started, and the source still accepts writes. Copying:
+                  the source is being fenced and saved. Restoring: the target is loading the snapshot. Verifying:
+                  both are being compared. Switching: the target is being opened, and the cutover can no longer
+                  be canceled. Completed: the target accepts writes, and the source stays fenced. Aborting, Aborted:
+                  the source and the target are returning or have returned to their previous state.'
+                enum:
+                - Checking
+                - Blocked
+                - ReadyForCutover
+                - Preparing
+                - Copying
+                - Restoring
+                - Verifying
+                - Switching
+                - Completed
+                - Aborting
+                - Aborted
+                type: string
+              restore:
+                description: Name of the EtcdRestore that loads the snapshot into the target.
+                maxLength: 512
+                type: string
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
+                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
+                      take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
+              source:
+                description: The source at the time of the last check. Omitted if that check could not read it.
+                properties:
+                  authEnabled:
+                    description: Whether etcd's authentication is enabled.
+                    type: boolean
+                  checkedAt:
+                    description: Time of the check.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  clusterID:
+                    description: etcd's cluster ID in hexadecimal. A cutover acts only on the cluster with this
+                      ID.
+                    maxLength: 512
+                    type: string
+                  endpoints:
+                    description: Client URLs that a cutover uses.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  keys:
+                    description: Number of keys.
+                    type: integer
+                  leases:
+                    description: Number of leases.
+                    type: integer
+                  members:
+                    description: Number of members.
+                    type: integer
+                  revision:
+                    description: etcd revision.
+                    type: integer
+                  size:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    description: Size of the database file, and therefore of the snapshot.
+                    maxLength: 32
+                    x-kubernetes-int-or-string: true
+                  version:
+                    description: etcd version of the source.
+                    maxLength: 512
+                    type: string
+                required:
+                - clusterID
+                - version
+                - members
+                - size
+                - keys
+                - revision
+                - leases
+                - authEnabled
+                - checkedAt
+                type: object
+              verification:
+                description: Result of the comparison of the source and the target.
+                properties:
+                  digest:
+                    description: SHA-256 digest of all keys, values, revisions and lease IDs.
+                    maxLength: 512
+                    type: string
+                  keys:
+                    description: Number of keys.
+                    type: integer
+                  leases:
+                    description: Number of leases.
+                    type: integer
+                  revision:
+                    description: etcd revision.
+                    type: integer
+                  verifiedAt:
+                    description: Time when the comparison ended.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - revision
+                - keys
+                - leases
+                - digest
+                - verifiedAt
+                type: object
+              warnings:
+                description: Risks to review before a cutover. They do not prevent it.
+                items:
+                  description: A result of the preflight checks.
+                  properties:
+                    message:
+                      description: Human-readable description, including any action to take.
+                      maxLength: 4096
+                      type: string
+                    reason:
+                      description: Machine-readable cause, in CamelCase.
+                      maxLength: 512
+                      type: string
+                  required:
+                  - reason
+                  - message
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must have at most 32 characters and no dots: other objects are named after it'
+          rule: size(self.metadata.name) <= 32 && !self.metadata.name.contains('.')
+        - fieldPath: .spec.source
+          message: is immutable during and after a cutover. To cancel a cutover, set spec.cutover to false
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
+            ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'']) || self.spec.source == oldSelf.spec.source'
+        - fieldPath: .spec.kubeadm
+          message: is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
+            ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Aborting'']) || has(self.spec.kubeadm)
+            == has(oldSelf.spec.kubeadm) && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)'
+        - fieldPath: .spec.cutover
+          message: 'cannot return to false: the target may already have accepted writes that the source does not
+            have'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Switching'',
+            ''Completed'']) || self.spec.cutover || !oldSelf.spec.cutover'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
   name: etcdrestores.externaletcd.io
 spec:
   group: externaletcd.io
@@ -6275,6 +6928,17 @@ rules:
   - get
   - list
   - watch
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - externaletcd.io
+  resources:
+  - etcdmigrations
+  verbs:
+  - get
+  - list
+  - watch
   - patch
 - apiGroups:
   - ''
@@ -6290,7 +6954,9 @@ rules:
   - get
   - list
   - watch
+  - create
   - patch
+  - delete
 - apiGroups:
   - externaletcd.io
   resources:
@@ -6325,6 +6991,7 @@ rules:
   - etcdbackupschedules/status
   - etcdrestores/status
   - apiserverbindings/status
+  - etcdmigrations/status
   verbs:
   - patch
 - apiGroups:
@@ -6377,6 +7044,7 @@ rules:
   - get
   - list
   - watch
+  - create
   - patch
   - delete
 - apiGroups:
@@ -6468,6 +7136,8 @@ rules:
   - etcdrestores/status
   - apiserverbindings
   - apiserverbindings/status
+  - etcdmigrations
+  - etcdmigrations/status
   verbs:
   - get
   - list
@@ -6493,6 +7163,7 @@ rules:
   - etcdbackupschedules
   - etcdrestores
   - apiserverbindings
+  - etcdmigrations
   verbs:
   - create
   - update

@@ -27,6 +27,7 @@ from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.units import Duration
 
 _NAME = Field(min_length=1, max_length=253)
+KeyPrefix = Annotated[str, Field(min_length=2, max_length=256, pattern="^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$")]
 
 
 #: A binding keeps the same API server, EtcdCluster and key prefix for its whole lifetime.
@@ -138,11 +139,7 @@ class ApiServerBindingSpec(ApiModel):
     """Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster. Members lists every
     member and is updated when members are added or removed.
     """
-    prefix: Annotated[
-        str,
-        Field(min_length=2, max_length=256, pattern="^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$"),
-        _IMMUTABLE,
-    ] = "/registry"
+    prefix: Annotated[KeyPrefix, _IMMUTABLE] = "/registry"
     """Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster. Immutable.
 
     If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under this prefix.

@@ -20,10 +20,10 @@ _FILE_SEGMENT = "[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*"
 _FilePath = Annotated[str, Field(max_length=253, pattern=f"^{_FILE_SEGMENT}(/{_FILE_SEGMENT})*$")]
 _Bucket = Annotated[str, Field(min_length=1, max_length=222, pattern="^[A-Za-z0-9][A-Za-z0-9._-]*$")]
 #: A DNS name, an IPv4 address, or an IPv6 address in brackets.
-_HOST_PATTERN = r"([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])"
+HOST_PATTERN = r"([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])"
 _PORT_PATTERN = "(:[0-9]{1,5})?"
 _Endpoint = Annotated[
-    str, Field(max_length=512, pattern=f"^https?://{_HOST_PATTERN}{_PORT_PATTERN}(/[A-Za-z0-9._~-]+)*/?$")
+    str, Field(max_length=512, pattern=f"^https?://{HOST_PATTERN}{_PORT_PATTERN}(/[A-Za-z0-9._~-]+)*/?$")
 ]
 _ServiceAccount = Annotated[str, Field(min_length=1, max_length=253)]
 

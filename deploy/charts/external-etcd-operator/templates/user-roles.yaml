@@ -21,6 +21,8 @@ rules:
   - etcdrestores/status
   - apiserverbindings
   - apiserverbindings/status
+  - etcdmigrations
+  - etcdmigrations/status
   verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -32,6 +34,13 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [externaletcd.io]
-  resources: [etcdclusters, etcdclusters/scale, etcdbackups, etcdbackupschedules, etcdrestores, apiserverbindings]
+  resources:
+  - etcdclusters
+  - etcdclusters/scale
+  - etcdbackups
+  - etcdbackupschedules
+  - etcdrestores
+  - apiserverbindings
+  - etcdmigrations
   verbs: [create, update, patch, delete, deletecollection]
 {{- end }}

@@ -80,6 +80,7 @@ ETCDBACKUPS = _custom("EtcdBackup", "etcdbackups")
 ETCDBACKUPSCHEDULES = _custom("EtcdBackupSchedule", "etcdbackupschedules")
 ETCDRESTORES = _custom("EtcdRestore", "etcdrestores")
 APISERVERBINDINGS = _custom("ApiServerBinding", "apiserverbindings")
+ETCDMIGRATIONS = _custom("EtcdMigration", "etcdmigrations")
 
 #: The kinds that an etcd cluster consists of, by name, in the order in which the observer requests them.
 CLUSTER_KINDS: Mapping[str, Resource] = {
@@ -89,7 +90,7 @@ CLUSTER_KINDS: Mapping[str, Resource] = {
 #: The operator's own kinds by name.
 OWN_KINDS: Mapping[str, Resource] = {
     resource.kind: resource
-    for resource in (ETCDCLUSTERS, ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDRESTORES, APISERVERBINDINGS)
+    for resource in (ETCDCLUSTERS, ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDRESTORES, APISERVERBINDINGS, ETCDMIGRATIONS)
 }
 
 ALL: tuple[Resource, ...] = tuple(value for value in list(globals().values()) if isinstance(value, Resource))

@@ -10,17 +10,23 @@
   resources: [etcdbackupschedules]
   verbs: [get, list, watch]
 # patch: set the finalizer that cancels a restore when it is deleted.
+# create, delete: load the snapshot of an EtcdMigration.
 - apiGroups: [externaletcd.io]
   resources: [etcdrestores]
+  verbs: [get, list, watch, create, patch, delete]
+# patch: set the finalizer that lifts the source's fence when a migration is deleted.
+- apiGroups: [externaletcd.io]
+  resources: [etcdmigrations]
   verbs: [get, list, watch, patch]
 # Read the label with which a namespace accepts client Secret copies.
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]
 # patch: set the finalizer that reverts the API server's arguments (spec.deletionPolicy: Revert).
+# create, delete: used only for an EtcdMigration with spec.kubeadm.
 - apiGroups: [externaletcd.io]
   resources: [apiserverbindings]
-  verbs: [get, list, watch, patch]
+  verbs: [get, list, watch, create, patch, delete]
 # create, delete: manage scheduled backups and the safety snapshot before a restore.
 # patch: set the finalizer that deletes the stored backup (spec.deletionPolicy: Delete).
 - apiGroups: [externaletcd.io]
@@ -34,13 +40,18 @@
   resources: [jobs]
   verbs: [get, list, watch, create, delete]
 - apiGroups: [externaletcd.io]
-  resources: [etcdclusters/status, etcdbackupschedules/status, etcdrestores/status, apiserverbindings/status]
+  resources:
+  - etcdclusters/status
+  - etcdbackupschedules/status
+  - etcdrestores/status
+  - apiserverbindings/status
+  - etcdmigrations/status
   verbs: [patch]
 # Required to set blockOwnerDeletion if the OwnerReferencesPermissionEnforcement admission plugin is enabled.
 - apiGroups: [externaletcd.io]
   resources: [etcdclusters/finalizers]
   verbs: [update]
-# create: run helper pods for quorum recovery, restores and old data cleanup, and validate member pods in a dry run.
+# create: run helper pods for quorum recovery, restores, migrations and cleanup, and validate member pods in a dry run.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, create, patch, delete]
@@ -52,10 +63,10 @@
 - apiGroups: [""]
   resources: [configmaps, secrets, services]
   verbs: [get, list, watch, create, patch, delete]
-# The StatefulSet controller creates the claims, so the operator does not need the create verb.
+# create: used only for the snapshot of an EtcdMigration. The StatefulSet controller creates the members' claims.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [get, list, watch, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]

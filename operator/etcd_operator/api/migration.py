@@ -1,0 +1,326 @@
+"""The EtcdMigration resource, from which `crds/etcdmigrations.yaml` is generated."""
+
+from typing import Annotated, ClassVar, Literal
+
+from pydantic import Field
+
+from etcd_operator.api.base import (
+    AGE_COLUMN,
+    API_VERSION,
+    ATOMIC,
+    BY_TYPE,
+    MESSAGE_COLUMN,
+    STATUS_COLUMN,
+    ApiModel,
+    Column,
+    Condition,
+    KindInfo,
+    LocalObjectReference,
+    ObjectMeta,
+    Rule,
+    Time,
+)
+from etcd_operator.api.binding import KeyPrefix, KubeadmTarget
+from etcd_operator.api.cel import immutable, is_duration
+from etcd_operator.api.limits import LongText, ShortText, Truncated
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.store import HOST_PATTERN
+from etcd_operator.api.units import Duration, Quantity
+
+#: The names of the EtcdRestore, the claim and the helper pods are derived from the name of the EtcdMigration.
+MAX_MIGRATION_NAME_LENGTH = 32
+MAX_SOURCE_ENDPOINTS = 9
+
+#: Label on the objects that an EtcdMigration creates. The value is its name.
+MIGRATION_LABEL = "externaletcd.io/migration"
+
+MigrationPhase = Literal[
+    "Checking",
+    "Blocked",
+    "ReadyForCutover",
+    "Preparing",
+    "Copying",
+    "Restoring",
+    "Verifying",
+    "Switching",
+    "Completed",
+    "Aborting",
+    "Aborted",
+]
+#: The phases of a cutover that can still be canceled.
+CANCELABLE_PHASES = ("Preparing", "Copying", "Restoring", "Verifying")
+#: The phases after the decision to open the target.
+COMMITTED_PHASES = ("Switching", "Completed")
+
+_Endpoint = Annotated[
+    str,
+    Field(max_length=300),
+    Rule(
+        f"self.matches(r'^https?://{HOST_PATTERN}:[0-9]{{1,5}}/?$')",
+        "must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379",
+    ),
+]
+_FENCE_TIMEOUT_RULE = Rule(
+    f"{is_duration('self')} && duration(self) >= duration('30s') && duration(self) <= duration('24h')",
+    "must be a duration between 30s and 24h, such as 10m",
+)
+
+
+def _is_not_in(*phases: str) -> str:
+    """Return CEL that checks whether the stored object is in none of the phases."""
+    return f"!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in {list(phases)})"
+
+
+class MigrationSource(ApiModel):
+    """The etcd cluster to copy. Only helper pods in this namespace connect to it."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))",
+            "must all have the same scheme",
+            field_path=".endpoints",
+        ),
+        Rule(
+            "!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith('http:'))",
+            "has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints, or omit tlsRef",
+            field_path=".tlsRef",
+        ),
+    )
+
+    endpoints: Annotated[
+        tuple[_Endpoint, ...], Field(min_length=1, max_length=MAX_SOURCE_ENDPOINTS, json_schema_extra=ATOMIC)
+    ]
+    """Client URLs of the members, such as https://192.0.2.1:2379.
+
+    Address the members directly. Fenced members are not ready, so a Service or a load balancer stops routing to them.
+    """
+    tls_ref: LocalObjectReference | None = None
+    """Secret with the source's CA in ca.crt and, optionally, a client certificate in tls.crt and tls.key."""
+    password_ref: LocalObjectReference | None = None
+    """Secret with the keys username and password. The user needs the root role."""
+
+
+class KubeadmMigration(KubeadmTarget):
+    """A kubeadm control plane that uses the source. The fields become those of an ApiServerBinding."""
+
+    endpoints: Literal["Proxy", "Members"] = "Proxy"
+    """Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster. Members lists every
+    member.
+    """
+    prefix: KeyPrefix = "/registry"
+    """Key prefix that the API servers use (--etcd-prefix)."""
+    agent: HelperSpec | None = None
+    """Customizations for the pod that edits the manifest on each control plane node."""
+
+
+class EtcdMigrationSpec(ApiModel):
+    """Desired state of the migration."""
+
+    source: MigrationSource
+    """The etcd cluster to copy. Its data is never changed or deleted. Immutable during and after a cutover."""
+    cluster_ref: Annotated[LocalObjectReference, immutable("delete this EtcdMigration and create another")]
+    """The target: an empty EtcdCluster in the same namespace. Helper pods use its spec.helpers. Immutable."""
+    kubeadm: KubeadmMigration | None = None
+    """A kubeadm control plane whose API servers switch from the source to the target. The operator creates an
+    ApiServerBinding with the name of this EtcdMigration. Immutable during and after a cutover.
+    """
+    cutover: bool = False
+    """Change to true to stop all writes to the source, copy its data, and open the target. Change back to false to
+    cancel, which is possible until the phase is Switching.
+
+    An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot cause an outage.
+    """
+    fence_timeout: Annotated[Duration, _FENCE_TIMEOUT_RULE] = Duration("10m")
+    """Maximum time from the phase Copying to the phase Switching. When it expires, the operator aborts the cutover and
+    the source accepts writes again. You can extend it during a cutover.
+    """
+
+
+class SourceStatus(ApiModel):
+    """The source at the time of the last check."""
+
+    cluster_id: Annotated[ShortText, Field(alias="clusterID")]
+    """etcd's cluster ID in hexadecimal. A cutover acts only on the cluster with this ID."""
+    version: ShortText
+    """etcd version of the source."""
+    members: int
+    """Number of members."""
+    size: Quantity
+    """Size of the database file, and therefore of the snapshot."""
+    keys: int
+    """Number of keys."""
+    revision: int
+    """etcd revision."""
+    leases: int
+    """Number of leases."""
+    auth_enabled: bool
+    """Whether etcd's authentication is enabled."""
+    endpoints: Annotated[tuple[ShortText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
+    """Client URLs that a cutover uses."""
+    checked_at: Time
+    """Time of the check."""
+
+
+class Finding(ApiModel):
+    """A result of the preflight checks."""
+
+    reason: ShortText
+    """Machine-readable cause, in CamelCase."""
+    message: LongText
+    """Human-readable description, including any action to take."""
+
+
+class Attempt(ApiModel):
+    """The record of one cutover."""
+
+    id: ShortText
+    """Identifies the cutover in the names of its objects."""
+    fence_id: Annotated[ShortText, Field(alias="fenceID")]
+    """The fence is a CORRUPT alarm for this member ID, in hexadecimal. No member has the ID."""
+    target_uid: Annotated[ShortText, Field(alias="targetUID")]
+    """UID of the EtcdCluster. The cutover does not continue with a recreated one."""
+    target_cluster_id: Annotated[ShortText, Field(alias="targetClusterID")]
+    """etcd cluster ID of the empty target, in hexadecimal. The copy has another one."""
+    copy_started_at: Time | None = None
+    """Time when the phase Copying began. If it is omitted, this cutover has not fenced the source."""
+    fenced_revision: int | None = None
+    """Revision of the fenced source, which the snapshot has."""
+    lifted_at: Time | None = None
+    """Time when the operator confirmed that the source's fence is lifted."""
+    abort: Finding | None = None
+    """Why the cutover was aborted."""
+
+
+class Verification(ApiModel):
+    """What the source and the target had in common before the target opened."""
+
+    revision: int
+    """etcd revision."""
+    keys: int
+    """Number of keys."""
+    leases: int
+    """Number of leases."""
+    digest: ShortText
+    """SHA-256 digest of all keys, values, revisions and lease IDs."""
+    verified_at: Time
+    """Time when the comparison ended."""
+
+
+_Findings = Annotated[tuple[Finding, ...], Truncated(32), Field(json_schema_extra=ATOMIC)]
+
+
+class EtcdMigrationStatus(ApiModel):
+    """Observed state of the migration."""
+
+    observed_generation: int | None = None
+    """The metadata.generation that this status is based on."""
+    shard: ShardStatus | None = None
+    """The operator shard that manages this object. Omitted for the default shard."""
+    phase: MigrationPhase | None = None
+    """Phase of the migration.
+
+    Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing has changed yet.
+    Preparing: the cutover has started, and the source still accepts writes. Copying: the source is being fenced and
+    saved. Restoring: the target is loading the snapshot. Verifying: both are being compared. Switching: the target is
+    being opened, and the cutover can no longer be canceled. Completed: the target accepts writes, and the source stays
+    fenced. Aborting, Aborted: the source and the target are returning or have returned to their previous state.
+    """
+    message: LongText | None = None
+    """Human-readable details of the phase, including any action to take."""
+    source: SourceStatus | None = None
+    """The source at the time of the last check. Omitted if that check could not read it."""
+    estimated_downtime: Duration | None = None
+    """Rough estimate of the time during which neither the source nor the target accepts writes."""
+    blockers: _Findings = ()
+    """Problems that prevent a cutover."""
+    warnings: _Findings = ()
+    """Risks to review before a cutover. They do not prevent it."""
+    cutover_allowed: bool | None = None
+    """Whether the operator has seen spec.cutover set to false since the object's creation or its last cutover. Only
+    then does true start a cutover.
+    """
+    attempt: Attempt | None = None
+    """The record of the current or most recent cutover."""
+    fenced_at: Time | None = None
+    """Time when the source stopped accepting writes. It is reported after the snapshot is saved."""
+    deadline: Time | None = None
+    """Time when the operator aborts the cutover, unless the phase is Switching by then."""
+    opened_at: Time | None = None
+    """Time when the operator saw the target open for writes."""
+    verification: Verification | None = None
+    """Result of the comparison of the source and the target."""
+    lift_fence_command: LongText | None = None
+    """Command that makes the source accept writes again if the operator is unavailable. It is shown only while running
+    it loses no data.
+    """
+    binding: ShortText | None = None
+    """Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration is deleted."""
+    restore: ShortText | None = None
+    """Name of the EtcdRestore that loads the snapshot into the target."""
+    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    """Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks found no blocker.
+    SourceFenced: the source rejects writes. It is Unknown while the fence is being set or lifted. Degraded: a problem
+    needs attention.
+    """
+
+
+class EtcdMigration(ApiModel):
+    """EtcdMigration moves the data of a running etcd cluster into an empty EtcdCluster.
+
+    It only checks the source until you set spec.cutover to true. Deleting it during a cutover cancels the cutover,
+    unless the phase is Switching. Deleting a completed migration changes neither the source nor the target.
+    """
+
+    info: ClassVar[KindInfo] = KindInfo(
+        kind="EtcdMigration",
+        plural="etcdmigrations",
+        short_names=("etcdmigration",),
+        columns=(
+            Column("Cluster", "string", ".spec.clusterRef.name", "Target EtcdCluster"),
+            Column("Size", "string", ".status.source.size", "Size of the source's database"),
+            Column("Estimate", "string", ".status.estimatedDowntime", "Estimated downtime"),
+            Column(
+                "Fenced",
+                "string",
+                ".status.conditions[?(@.type=='SourceFenced')].status",
+                "Whether the source rejects writes",
+            ),
+            STATUS_COLUMN,
+            AGE_COLUMN,
+            MESSAGE_COLUMN,
+        ),
+    )
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            f"size(self.metadata.name) <= {MAX_MIGRATION_NAME_LENGTH} && !self.metadata.name.contains('.')",
+            f"metadata.name must have at most {MAX_MIGRATION_NAME_LENGTH} characters and no dots: other objects are "
+            "named after it",
+        ),
+        # While a cutover is being aborted, a corrected address or Secret may be needed to lift the fence.
+        Rule(
+            f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES)} || self.spec.source == oldSelf.spec.source",
+            "is immutable during and after a cutover. To cancel a cutover, set spec.cutover to false",
+            field_path=".spec.source",
+        ),
+        Rule(
+            f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES, 'Aborting')}"
+            " || has(self.spec.kubeadm) == has(oldSelf.spec.kubeadm)"
+            " && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)",
+            "is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding",
+            field_path=".spec.kubeadm",
+        ),
+        Rule(
+            f"{_is_not_in(*COMMITTED_PHASES)} || self.spec.cutover || !oldSelf.spec.cutover",
+            "cannot return to false: the target may already have accepted writes that the source does not have",
+            field_path=".spec.cutover",
+        ),
+    )
+
+    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
+    kind: Literal["EtcdMigration"] = "EtcdMigration"
+    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
+    spec: EtcdMigrationSpec
+    """Desired state of the migration."""
+    status: EtcdMigrationStatus = Field(default_factory=EtcdMigrationStatus)
+    """Observed state of the migration."""
