@@ -79,6 +79,17 @@ spec:
                   message: 'must be Retain for a manual target: the operator cannot revert an API server that you
                     configure yourself'
                   rule: '!has(self.target.manual) || self.deletionPolicy != ''Revert'''
+                - fieldPath: .migration
+                  message: may be set only with spec.target.kubeadm
+                  rule: '!has(self.migration) || has(self.target.kubeadm)'
+                - fieldPath: .migration
+                  message: 'cannot be combined with acceptDifferentData, allowHostCluster, deletionPolicy Revert
+                    or stackedEtcd Retire: wait until the EtcdMigration has completed'
+                  rule: '!has(self.migration) || (!self.acceptDifferentData && !self.allowHostCluster && self.deletionPolicy
+                    == ''Retain'' && self.stackedEtcd == ''Keep'')'
+                - fieldPath: .stackedEtcd
+                  message: may be Retire only with spec.target.kubeadm
+                  rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
               properties:
                 clusterRef:
                   description: EtcdCluster that the API server uses. Immutable.
@@ -319,6 +330,61 @@ spec:
                             The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
+                migration:
+                  description: Set and removed by an EtcdMigration. While it is set, the API servers change only
+                    at that migration's cutover.
+                  type: object
+                  required:
+                    - name
+                    - stage
+                  x-kubernetes-validations:
+                    - message: must have fenceID and sourceClusterID in stage Standby
+                      rule: self.stage != 'Standby' || (has(self.fenceID) && has(self.sourceClusterID))
+                  properties:
+                    name:
+                      description: Name of the EtcdMigration, in the binding's namespace.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                    stage:
+                      description: Check only reads the control plane. Standby starts an agent on every node, which
+                        requires that the EtcdCluster is not fenced yet. Each agent switches its API server when
+                        the EtcdCluster has the data and no fence, and the source still has its fence. Returning
+                        to Check or deleting the binding deletes the agents as soon as the EtcdCluster is empty
+                        and not fenced. After the EtcdCluster has opened, they stay.
+                      type: string
+                      enum:
+                        - Check
+                        - Standby
+                    fenceID:
+                      description: Member ID of the fence of this attempt, in hexadecimal. Another value replaces
+                        the agents.
+                      type: string
+                      minLength: 1
+                      maxLength: 16
+                      pattern: ^[0-9a-f]+$
+                    sourceClusterID:
+                      description: Cluster ID of the etcd that every API server must currently use, in hexadecimal.
+                      type: string
+                      minLength: 1
+                      maxLength: 16
+                      pattern: ^[0-9a-f]+$
+                    probe:
+                      description: Change this number to request a new confirmation that every agent is alive. Then
+                        wait until ReadyForCutover is True or False for the new generation.
+                      type: integer
+                      minimum: 0
+                      maximum: 2147483647
+                      default: 0
+                stackedEtcd:
+                  description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
+                    them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
+                    and keeps the data directory. Returning to Keep does not start them again.'
+                  type: string
+                  enum:
+                    - Keep
+                    - Retire
+                  default: Keep
             status:
               description: Observed state of the binding.
               type: object
@@ -436,9 +502,53 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
+                migration:
+                  description: Progress of spec.migration. Omitted without it.
+                  type: object
+                  properties:
+                    switched:
+                      description: Whether every API server uses the EtcdCluster. spec.migration can then be removed.
+                      type: boolean
+                    nodes:
+                      description: The control plane nodes. Empty while they cannot be read.
+                      type: array
+                      maxItems: 128
+                      x-kubernetes-list-map-keys:
+                        - name
+                      x-kubernetes-list-type: map
+                      items:
+                        description: The part of one control plane node in a migration.
+                        type: object
+                        required:
+                          - name
+                          - state
+                        properties:
+                          name:
+                            description: Name of the node.
+                            type: string
+                            maxLength: 512
+                          state:
+                            description: 'Pending: no agent has confirmed that it waits. Waiting: the agent waits
+                              for the EtcdCluster to open. Switching: the API server restarts. Switched: the API
+                              server uses the EtcdCluster. Failed: the agent has failed or is silent.'
+                            type: string
+                            enum:
+                              - Pending
+                              - Waiting
+                              - Switching
+                              - Switched
+                              - Failed
+                stackedEtcd:
+                  description: Retired once spec.stackedEtcd has been applied to every node.
+                  type: string
+                  enum:
+                    - Retired
                 conditions:
                   description: 'Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances
-                    use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.'
+                    use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
+                    ReadyForCutover, only with spec.migration: True if the checks passed (Check) or every agent
+                    is waiting or has switched (Standby), False if a problem prevents the cutover, and Unknown while
+                    the operator waits for an answer. It has no meaning after the EtcdCluster has opened.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -261,6 +261,52 @@ spec:
                 - Proxy
                 - Members
                 type: string
+              migration:
+                description: Set and removed by an EtcdMigration. While it is set, the API servers change only at
+                  that migration's cutover.
+                properties:
+                  fenceID:
+                    description: Member ID of the fence of this attempt, in hexadecimal. Another value replaces
+                      the agents.
+                    maxLength: 16
+                    minLength: 1
+                    pattern: ^[0-9a-f]+$
+                    type: string
+                  name:
+                    description: Name of the EtcdMigration, in the binding's namespace.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  probe:
+                    default: 0
+                    description: Change this number to request a new confirmation that every agent is alive. Then
+                      wait until ReadyForCutover is True or False for the new generation.
+                    maximum: 2147483647
+                    minimum: 0
+                    type: integer
+                  sourceClusterID:
+                    description: Cluster ID of the etcd that every API server must currently use, in hexadecimal.
+                    maxLength: 16
+                    minLength: 1
+                    pattern: ^[0-9a-f]+$
+                    type: string
+                  stage:
+                    description: Check only reads the control plane. Standby starts an agent on every node, which
+                      requires that the EtcdCluster is not fenced yet. Each agent switches its API server when the
+                      EtcdCluster has the data and no fence, and the source still has its fence. Returning to Check
+                      or deleting the binding deletes the agents as soon as the EtcdCluster is empty and not fenced.
+                      After the EtcdCluster has opened, they stay.
+                    enum:
+                    - Check
+                    - Standby
+                    type: string
+                required:
+                - name
+                - stage
+                type: object
+                x-kubernetes-validations:
+                - message: must have fenceID and sourceClusterID in stage Standby
+                  rule: self.stage != 'Standby' || (has(self.fenceID) && has(self.sourceClusterID))
               prefix:
                 default: /registry
                 description: 'Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
@@ -276,6 +322,15 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this ApiServerBinding and create another'
                   rule: self == oldSelf
+              stackedEtcd:
+                default: Keep
+                description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
+                  them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
+                  and keeps the data directory. Returning to Keep does not start them again.'
+                enum:
+                - Keep
+                - Retire
+                type: string
               target:
                 description: The kube-apiserver to configure. Exactly one field must be set. Immutable.
                 properties:
@@ -381,6 +436,17 @@ spec:
               message: 'must be Retain for a manual target: the operator cannot revert an API server that you configure
                 yourself'
               rule: '!has(self.target.manual) || self.deletionPolicy != ''Revert'''
+            - fieldPath: .migration
+              message: may be set only with spec.target.kubeadm
+              rule: '!has(self.migration) || has(self.target.kubeadm)'
+            - fieldPath: .migration
+              message: 'cannot be combined with acceptDifferentData, allowHostCluster, deletionPolicy Revert or
+                stackedEtcd Retire: wait until the EtcdMigration has completed'
+              rule: '!has(self.migration) || (!self.acceptDifferentData && !self.allowHostCluster && self.deletionPolicy
+                == ''Retain'' && self.stackedEtcd == ''Keep'')'
+            - fieldPath: .stackedEtcd
+              message: may be Retire only with spec.target.kubeadm
+              rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
           status:
             description: Observed state of the binding.
             properties:
@@ -408,7 +474,10 @@ spec:
                 type: string
               conditions:
                 description: 'Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances
-                  use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.'
+                  use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
+                  ReadyForCutover, only with spec.migration: True if the checks passed (Check) or every agent is
+                  waiting or has switched (Standby), False if a problem prevents the cutover, and Unknown while
+                  the operator waits for an answer. It has no meaning after the EtcdCluster has opened.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -493,6 +562,42 @@ spec:
                 description: Explanation of the phase.
                 maxLength: 4096
                 type: string
+              migration:
+                description: Progress of spec.migration. Omitted without it.
+                properties:
+                  nodes:
+                    description: The control plane nodes. Empty while they cannot be read.
+                    items:
+                      description: The part of one control plane node in a migration.
+                      properties:
+                        name:
+                          description: Name of the node.
+                          maxLength: 512
+                          type: string
+                        state:
+                          description: 'Pending: no agent has confirmed that it waits. Waiting: the agent waits
+                            for the EtcdCluster to open. Switching: the API server restarts. Switched: the API server
+                            uses the EtcdCluster. Failed: the agent has failed or is silent.'
+                          enum:
+                          - Pending
+                          - Waiting
+                          - Switching
+                          - Switched
+                          - Failed
+                          type: string
+                      required:
+                      - name
+                      - state
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  switched:
+                    description: Whether every API server uses the EtcdCluster. spec.migration can then be removed.
+                    type: boolean
+                type: object
               observedGeneration:
                 description: The metadata.generation that this status is based on.
                 type: integer
@@ -538,6 +643,11 @@ spec:
                 - name
                 - state
                 type: object
+              stackedEtcd:
+                description: Retired once spec.stackedEtcd has been applied to every node.
+                enum:
+                - Retired
+                type: string
               target:
                 description: Short name of the target, such as deployment/kube-apiserver.
                 maxLength: 512

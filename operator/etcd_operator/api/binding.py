@@ -117,6 +117,37 @@ class BindingTarget(ApiModel):
     """An API server that you configure yourself, such as a systemd unit. Use the flags in status.arguments."""
 
 
+_HEX_ID = Field(min_length=1, max_length=16, pattern="^[0-9a-f]+$")
+
+
+class BindingMigration(ApiModel):
+    """The instructions of an EtcdMigration. The condition ReadyForCutover answers each generation."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "self.stage != 'Standby' || (has(self.fenceID) && has(self.sourceClusterID))",
+            "must have fenceID and sourceClusterID in stage Standby",
+        ),
+    )
+
+    name: Annotated[str, _NAME]
+    """Name of the EtcdMigration, in the binding's namespace."""
+    stage: Literal["Check", "Standby"]
+    """Check only reads the control plane. Standby starts an agent on every node, which requires that the EtcdCluster is
+    not fenced yet. Each agent switches its API server when the EtcdCluster has the data and no fence, and the source
+    still has its fence. Returning to Check or deleting the binding deletes the agents as soon as the EtcdCluster is
+    empty and not fenced. After the EtcdCluster has opened, they stay.
+    """
+    fence_id: Annotated[str | None, _HEX_ID, Field(alias="fenceID")] = None
+    """Member ID of the fence of this attempt, in hexadecimal. Another value replaces the agents."""
+    source_cluster_id: Annotated[str | None, _HEX_ID, Field(alias="sourceClusterID")] = None
+    """Cluster ID of the etcd that every API server must currently use, in hexadecimal."""
+    probe: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
+    """Change this number to request a new confirmation that every agent is alive. Then wait until ReadyForCutover is
+    True or False for the new generation.
+    """
+
+
 class ApiServerBindingSpec(ApiModel):
     """Desired state of the binding."""
 
@@ -130,6 +161,23 @@ class ApiServerBindingSpec(ApiModel):
             "!has(self.target.manual) || self.deletionPolicy != 'Revert'",
             "must be Retain for a manual target: the operator cannot revert an API server that you configure yourself",
             field_path=".deletionPolicy",
+        ),
+        Rule(
+            "!has(self.migration) || has(self.target.kubeadm)",
+            "may be set only with spec.target.kubeadm",
+            field_path=".migration",
+        ),
+        Rule(
+            "!has(self.migration) || (!self.acceptDifferentData && !self.allowHostCluster"
+            " && self.deletionPolicy == 'Retain' && self.stackedEtcd == 'Keep')",
+            "cannot be combined with acceptDifferentData, allowHostCluster, deletionPolicy Revert or stackedEtcd"
+            " Retire: wait until the EtcdMigration has completed",
+            field_path=".migration",
+        ),
+        Rule(
+            "self.stackedEtcd == 'Keep' || has(self.target.kubeadm)",
+            "may be Retire only with spec.target.kubeadm",
+            field_path=".stackedEtcd",
         ),
     )
 
@@ -158,6 +206,13 @@ class ApiServerBindingSpec(ApiModel):
     """Customizations for the pod that edits the manifest on each node of a kubeadm target. The pod runs as root in the
     target cluster, so it inherits nothing from the EtcdCluster.
     """
+    migration: BindingMigration | None = None
+    """Set and removed by an EtcdMigration. While it is set, the API servers change only at that migration's cutover."""
+    stacked_etcd: Literal["Keep", "Retire"] = "Keep"
+    """What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops them once all API servers use
+    the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd and keeps the data directory. Returning to Keep
+    does not start them again.
+    """
 
 
 BindingPhase = Literal["Pending", "RollingOut", "Bound", "Manual", "Degraded"]
@@ -178,6 +233,29 @@ class InstanceStatus(ApiModel):
     """Value of --etcd-servers that the instance runs with."""
     since: Time | None = None
     """Time since which the instance has used this value of --etcd-servers."""
+
+
+MigrationNodeState = Literal["Pending", "Waiting", "Switching", "Switched", "Failed"]
+
+
+class MigrationNodeStatus(ApiModel):
+    """The part of one control plane node in a migration."""
+
+    name: ShortText
+    """Name of the node."""
+    state: MigrationNodeState
+    """Pending: no agent has confirmed that it waits. Waiting: the agent waits for the EtcdCluster to open. Switching:
+    the API server restarts. Switched: the API server uses the EtcdCluster. Failed: the agent has failed or is silent.
+    """
+
+
+class BindingMigrationStatus(ApiModel):
+    """The progress of spec.migration."""
+
+    switched: bool = False
+    """Whether every API server uses the EtcdCluster. spec.migration can then be removed."""
+    nodes: Annotated[tuple[MigrationNodeStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
+    """The control plane nodes. Empty while they cannot be read."""
 
 
 class ApiServerBindingStatus(ApiModel):
@@ -210,9 +288,15 @@ class ApiServerBindingStatus(ApiModel):
     """Flags that configure kube-apiserver to use the EtcdCluster."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
+    migration: BindingMigrationStatus | None = None
+    """Progress of spec.migration. Omitted without it."""
+    stacked_etcd: Literal["Retired"] | None = None
+    """Retired once spec.stackedEtcd has been applied to every node."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if
-    a problem blocks further updates. Degraded: a problem needs attention.
+    a problem blocks further updates. Degraded: a problem needs attention. ReadyForCutover, only with spec.migration:
+    True if the checks passed (Check) or every agent is waiting or has switched (Standby), False if a problem prevents
+    the cutover, and Unknown while the operator waits for an answer. It has no meaning after the EtcdCluster has opened.
     """
 
 
