@@ -14,6 +14,7 @@ KEYWORDS = {
     "linearizability": ("linearizability", "storm"),
     "maintenance": ("defragmentation", "compaction", "quota"),
     "membership": ("membership", "members", "member", "scale", "bootstrap", "create", "adoption"),
+    "migration": ("migration", "migrations", "migrate", "fence", "import"),
     "monitoring": ("monitoring", "metrics", "alerts"),
     "network": ("network",),
     "proxy": ("proxy", "gateway"),

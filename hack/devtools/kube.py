@@ -174,6 +174,7 @@ class Cluster:
         """Apply watch events to `snapshot` until the watch ends, the deadline passes, or a relist is required."""
         idle_timeout = max(0.1, min(WATCH_IDLE_TIMEOUT_SECONDS, deadline - time.monotonic()))
         with self.request("GET", url, stream=True, timeout=(REQUEST_TIMEOUT_SECONDS, idle_timeout)) as response:
+            response.raise_for_status()  # A starting API server rejects watches until its cache is ready.
             for line in response.iter_lines():
                 event = json.loads(line)
                 if event["type"] == "ERROR":

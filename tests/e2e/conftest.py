@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 from devtools import environment, kube, runner
+from devtools.migration.driver import Migration
+from devtools.migration.stacked import Guest
 from devtools.s3_server import BUCKET, S3Server
 from devtools.timeouts import TimeoutFactor
 from e2e.framework.cluster import Etcd, fresh_namespace
@@ -62,6 +64,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     if report.failed and "operator_logs" in fixtures:
         for namespace in sorted(namespaces):
             report.sections.append((f"What happened in {namespace}", fixtures["operator_logs"].report(namespace)))
+    if report.failed:
+        for name, value in fixtures.items():
+            if isinstance(value, Migration | Guest):
+                report.sections.append((f"What happened to the {name}", value.report()))
     return report
 
 

@@ -21,6 +21,7 @@ from devtools import environment, kube
 from devtools.bench import backup as bench_backup
 from devtools.bench import defrag as bench_defrag
 from devtools.bench import lifecycle as bench_lifecycle
+from devtools.bench import migrate as bench_migrate
 from devtools.bench import proxy as bench_proxy
 from devtools.bench import steady_state
 from devtools.bench.baseline import (
@@ -208,6 +209,19 @@ def run_defrag(options: argparse.Namespace) -> None:
     print_report(report, options)
 
 
+def run_migrate(options: argparse.Namespace) -> None:
+    """Benchmark the write gap of a migration from stacked to external etcd, on a second local cluster."""
+    with bench_namespace(open_cluster(options)) as cluster:
+        report = bench_migrate.measure(
+            cluster,
+            LocalCluster.find(options.name),
+            control_planes=options.control_planes,
+            members=options.members or options.control_planes,
+            mib=options.mib,
+        )
+    print_report(asdict(report), options)
+
+
 @contextlib.contextmanager
 def bench_namespace(cluster: kube.Cluster) -> Iterator[kube.Cluster]:
     """Create the benchmark namespace, and delete it on exit."""
@@ -293,6 +307,16 @@ def add_fleet_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def add_migrate_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--control-planes", type=int, choices=(1, 3), default=1, help="stacked control planes (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--members", type=int, choices=(1, 3, 5, 7), help="members of the target (default: one per control plane)"
+    )
+    parser.add_argument("--mib", type=at_least(0), default=0, help="additional data in MiB (default: %(default)s)")
+
+
 def parse(argv: list[str] | None) -> argparse.Namespace:
     output = argparse.ArgumentParser(add_help=False)
     output.add_argument("--json", action="store_true", help="print the results as JSON on the last line")
@@ -334,6 +358,9 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     defrag_parser.add_argument("--mib", type=at_least(1), default=256, help="data size in MiB (default: %(default)s)")
     defrag_parser.add_argument("--rounds", type=at_least(1), default=3, help="number of rounds (default: %(default)s)")
     defrag_parser.set_defaults(run=run_defrag)
+    migrate_parser = commands.add_parser("migrate", parents=[common], help="measure the write gap of a migration")
+    add_migrate_arguments(migrate_parser)
+    migrate_parser.set_defaults(run=run_migrate)
     lifecycle_parser = commands.add_parser(
         "lifecycle", parents=[common], help="measure the duration and client impact of cluster changes"
     )

@@ -1,0 +1,1 @@
+"""Runs and observes migrations for the end-to-end tests and `hack/bench migrate`."""
