@@ -76,7 +76,7 @@ def attempt(etcd: Etcd, local: LocalCluster) -> Iterator[Migration]:
     """A migration that does not complete, and is deleted after the test."""
     with open_migration(etcd.cluster, local, namespace=etcd.namespace, name="attempt", target=etcd.name) as opened:
         yield opened
-    etcd.cluster.kubectl("-n", etcd.namespace, "delete", "secret", "attempt-source-tls", "attempt-kubeconfig")
+    etcd.cluster.wait_until_gone("apiserverbindings", etcd.namespace, name=opened.name)
 
 
 @pytest.fixture(scope="module")
