@@ -51,6 +51,7 @@ nav:
       - concepts/quorum.md
       - concepts/topology.md
       - concepts/data-safety.md
+      - concepts/migration.md
       - concepts/tls.md
       - concepts/status.md
       - concepts/scheduling.md
@@ -103,8 +104,11 @@ nav:
           - how-to/bind-hosted.md
           - how-to/external-etcd.md
           - how-to/bind-kubeadm.md
-          - how-to/migrate-apiserver.md
           - how-to/recover-kubeadm.md
+      - Migrate to the operator:
+          - how-to/migrate-stacked.md
+          - how-to/migrate-external.md
+          - how-to/migrate-apiserver.md
   - Troubleshooting:
       - troubleshooting/index.md
       - troubleshooting/cluster.md
