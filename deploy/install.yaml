@@ -6541,8 +6541,8 @@ spec:
                       Later, edit the EtcdCluster.
 
 
-                      The etcd minor version must be the same as that of the backup, or one higher. The spec can
-                      have at most 128 KiB as JSON.'
+                      The etcd minor version must be the same as that of the backup, or higher. The spec can have
+                      at most 128 KiB as JSON.'
                     properties:
                       bootstrap:
                         description: 'Managed by the operator and cannot be set: use spec.from.'

@@ -99,6 +99,7 @@ nav:
           - how-to/restore.md
           - how-to/roll-back.md
           - how-to/restore-new-cluster.md
+          - how-to/import-snapshot.md
           - how-to/recover-quorum.md
       - API servers:
           - how-to/bind-hosted.md

@@ -64,8 +64,7 @@ class NewCluster(ApiModel):
     ] = Field(default_factory=dict)
     """Spec of the new EtcdCluster. If the spec is rejected, you can correct it here. Later, edit the EtcdCluster.
 
-    The etcd minor version must be the same as that of the backup, or one higher. The spec can have at most 128 KiB as
-    JSON.
+    The etcd minor version must be the same as that of the backup, or higher. The spec can have at most 128 KiB as JSON.
     """
 
 

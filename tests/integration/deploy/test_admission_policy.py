@@ -79,6 +79,9 @@ def with_store(**store: Any) -> Iterator[Manifest]:
     yield resource("EtcdBackupSchedule", store=store)
     yield resource("EtcdRestore", None, **source)
     yield resource("EtcdCluster", bootstrap=source)
+    snapshot = {"from": {"location": {"store": store, "snapshot": {"path": "old/snapshot.db"}}}}
+    yield resource("EtcdRestore", None, **snapshot)
+    yield resource("EtcdCluster", bootstrap=snapshot)
 
 
 def with_identity(secret: Manifest) -> Iterator[Manifest]:
@@ -333,6 +336,12 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {"bootstrap": {"from": {"backupRef": MINE}, "decryption": {"identityRef": THEIRS}}},
             {"spec": {"bootstrap": {"decryption": None}}},
             {"spec": {"bootstrap": {"from": {"backupRef": THEIRS}}}},
+        ),
+        (
+            "EtcdCluster",
+            {"bootstrap": {"from": {"location": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}}},
+            {"metadata": {"labels": {"team": "a"}}},
+            {"spec": {"bootstrap": {"from": {"location": {"name": None, "snapshot": {"path": "their/etcd.db"}}}}}},
         ),
         (
             "ApiServerBinding",

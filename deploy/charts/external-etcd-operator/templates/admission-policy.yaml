@@ -58,12 +58,13 @@ spec:
       + {{ include $changed (list "cluster" "helpers.podTemplate") }}
       + {{ include $changed (list "spec" "podTemplate") }}
       + {{ include $changed (list "spec" "agent.podTemplate") }}
-  # A changed store is checked in full, because a new endpoint would receive the existing credentials.
+  # A changed store is checked in full, because a new endpoint would receive the existing credentials. A changed
+  # backup name or snapshot path is checked too, because those credentials would read another file.
   - name: stores
     expression: >-
       {{ include $changed (list "spec" "store") }}
       + {{ include $changed (list "spec" "from.location.store") }}
-      + {{ include $changed (list "cluster" "bootstrap.from.location.store") }}
+      + {{ include $changed (list "cluster" "bootstrap.from.location") }}.map(location, location.?store.orValue({}))
   - name: backends
     expression: variables.stores.map(store, store.?s3.or(store.?gcs).or(store.?azure).orValue({}))
   # A change of the backup to bootstrap from is checked too, because the existing private keys would decrypt it.

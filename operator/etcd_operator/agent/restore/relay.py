@@ -1,8 +1,8 @@
 """Server and client that relay a backup from a volume to other nodes.
 
 Most volumes can be mounted on only one node, but members run on several. The read-only server offers the manifest and
-data of one backup. It requires a token, and the peer certificate if the members use TLS. The client verifies the data
-against the manifest, as for any store. An encrypted backup stays encrypted, so the server has no private key.
+data of one backup, or one snapshot file. It requires a token, and the peer certificate if the members use TLS. The
+client verifies the data, as for any store. An encrypted backup stays encrypted, so the server has no private key.
 Environment variables configure both sides.
 """
 
@@ -128,7 +128,7 @@ def open_source(environment: Mapping[str, str]) -> Readable:
 
 def application(store: Readable, backup: str, token: str) -> web.Application:
     """Build the application that serves `GET /OBJECT`."""
-    objects = re.compile(rf"{re.escape(backup)}\.(json|\w+\.db\.zst(\.age)?)")
+    objects = re.compile(rf"{re.escape(backup)}(\.json|\.\w+\.db\.zst(\.age)?)?")
 
     async def serve_object(request: web.Request) -> web.StreamResponse:
         name, authorization = request.match_info["name"], request.headers.get("Authorization", "")
@@ -151,7 +151,7 @@ def application(store: Readable, backup: str, token: str) -> web.Application:
         return response
 
     app = web.Application()
-    app.router.add_get("/{name}", serve_object)
+    app.router.add_get("/{name:.+}", serve_object)
     return app
 
 

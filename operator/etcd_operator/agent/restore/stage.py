@@ -4,6 +4,8 @@ The member keeps serving from another directory. The data is built in `NAME.stag
 Leftovers of an earlier attempt are deleted first.
 """
 
+import asyncio
+import json
 import os
 import shutil
 from pathlib import Path
@@ -15,13 +17,14 @@ from etcd_operator.agent.datadir.clean import check_directory_id, check_not_in_u
 from etcd_operator.agent.datadir.commit import commit_all
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import open_source
-from etcd_operator.agent.store.backends import sync_path
+from etcd_operator.agent.restore.snapshot_file import import_snapshot
+from etcd_operator.agent.restore.space import check_quota, check_volume_space
+from etcd_operator.agent.store.backends import Readable, sync_path
+from etcd_operator.agent.store.errors import ObjectNotFoundError
 from etcd_operator.agent.store.reading import stored_manifest
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, STAGING_SUFFIX, ErrorCode
-
-#: Free space required beyond the snapshot and the restored database. etcd preallocates two 64 MB WAL files at startup,
-#: and the running member must not run out of space.
-RESERVE_BYTES = 256 * 1024 * 1024
+from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions
+from etcd_operator.core.snapshot.database import read_contents, read_settings
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 
 
 def prepare(volume: Path, name: str) -> Path:
@@ -33,18 +36,6 @@ def prepare(volume: Path, name: str) -> Path:
         shutil.rmtree(leftover, ignore_errors=True)
     folder.mkdir(mode=0o700, parents=True)
     return folder
-
-
-def check_volume_space(volume: Path, snapshot_bytes: int) -> None:
-    """Raise `AgentError` unless the volume has space for the snapshot and the restored database."""
-    free = shutil.disk_usage(volume).free
-    needed = 2 * snapshot_bytes + RESERVE_BYTES
-    if free < needed:
-        raise AgentError(
-            ErrorCode.INSUFFICIENT_SPACE,
-            f"The volume has {free // 2**20} MiB free, but {needed // 2**20} MiB are needed in addition to the"
-            " current data. Increase spec.storage.size.",
-        )
 
 
 def prepare_copy(volume: Path, name: str, source: str) -> None:
@@ -62,20 +53,48 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
     commit_all(volume / source)
 
 
-async def download_snapshot(volume: Path, name: str, max_revision: int | None) -> dict[str, Any]:
-    """Download the snapshot to the volume and return its manifest. Raises `AgentError`.
+async def download_snapshot(volume: Path, name: str, max_revision: int | None, quota_bytes: int) -> dict[str, Any]:
+    """Download a backup or a snapshot file to the volume, and return its manifest. Raises `AgentError`.
 
-    A backup above `max_revision` is not downloaded. The operator recomputes the revision bump from the returned
+    A snapshot above `max_revision` is not restored. The operator recomputes the revision bump from the returned
     manifest and replaces the pod.
     """
-    folder = prepare(volume, name)
+    path = prepare(volume, name) / "snapshot.db"
     store, backup = open_source(os.environ), os.environ[NAME_VARIABLE]
-    manifest = await stored_manifest(store, backup)
-    if manifest is not None:
-        if max_revision is not None and manifest.revision > max_revision:
-            return manifest.to_result()
-        check_volume_space(volume, manifest.snapshot_bytes)
-    return await fetch(store, backup, folder / "snapshot.db")
+    manifest = None if IMPORT_VARIABLE in os.environ else await stored_manifest(store, backup)
+    if manifest is None:
+        result = await _import(store, backup, path, quota_bytes)
+        if max_revision is not None and result["revision"] > max_revision:
+            path.unlink()
+        return result
+    if max_revision is not None and manifest.revision > max_revision:
+        return manifest.to_result()
+    check_volume_space(volume, manifest.snapshot_bytes)
+    result = await fetch(store, backup, path)
+    return result | await asyncio.to_thread(_check_backup, path, quota_bytes)
+
+
+async def _import(store: Readable, name: str, path: Path, quota_bytes: int) -> dict[str, Any]:
+    """Import the file `name`. A backup name without a manifest is tried as a file too."""
+    options = ImportOptions(**json.loads(os.environ.get(IMPORT_VARIABLE, "{}")))
+    try:
+        return await import_snapshot(store, name, path, options, quota_bytes)
+    except ObjectNotFoundError as error:
+        message = f"Backup {name} does not exist in the store."
+        if IMPORT_VARIABLE in os.environ:
+            message = f"The file {name} does not exist in the store. Its path is relative to the prefix or directory."
+        raise AgentError(ErrorCode.BACKUP_NOT_FOUND, message, retryable=False) from error
+
+
+def _check_backup(path: Path, quota_bytes: int) -> dict[str, Any]:
+    """Check a verified backup against the quota, and return the facts that its manifest lacks."""
+    try:
+        with path.open("rb") as file:
+            if path.stat().st_size > quota_bytes:
+                check_quota(read_contents(file), quota_bytes)
+            return {"auth_enabled": read_settings(file).is_auth_enabled}
+    except InvalidSnapshotError:
+        return {}  # These are the bytes that etcd sent, so etcdutl decides whether they can be restored.
 
 
 def finish(volume: Path, name: str) -> None:

@@ -188,9 +188,13 @@ class Folder:
             partial.unlink(missing_ok=True)
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
-        with translate_store_errors(str(self._folder / name)), (self._folder / name).open("rb", buffering=0) as file:
-            while chunk := await asyncio.to_thread(file.read, READ_CHUNK_BYTES):
-                yield chunk
+        path = self._folder / name
+        with translate_store_errors(str(path)):
+            if not path.is_file():
+                raise FileNotFoundError  # As in a bucket, a directory is not an object.
+            with path.open("rb", buffering=0) as file:
+                while chunk := await asyncio.to_thread(file.read, READ_CHUNK_BYTES):
+                    yield chunk
 
     async def put(self, name: str, content: bytes) -> None:
         async def single_chunk() -> AsyncIterator[bytes]:

@@ -206,7 +206,7 @@ def _wait_for_bootstrap(observed: Observation) -> RestoreStep | None:
 
 
 def _check_version(observed: Observation) -> RestoreStep | None:
-    """Reject an incompatible backup. etcd reads data from its own minor version or the previous one."""
+    """Reject an incompatible backup. etcd cannot read data from a later minor version."""
     backup_version = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
     try:
         # If the backup's version is unknown here, the program that downloads the backup determines it.

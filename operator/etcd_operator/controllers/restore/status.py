@@ -132,6 +132,9 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
         if progress.error not in message:
             message += f" The restore is blocked: {sentences(progress.error)}"
         message += " The restore continues when the cause is fixed."
+    elif progress.phase == "Failed" and observed.restore.spec.from_.location and not progress.cluster_id:
+        if not observed.restore.spec.for_migration and "different name" not in message:
+            message += " To try again, create an EtcdRestore with a different name."
     elif progress.phase == "Completed" and observed.restore.spec.cluster_ref:
         message += " To return to the previous data, set spec.rollback to true."
         if snapshot:

@@ -8,12 +8,16 @@ from datetime import datetime
 from etcd_operator.api.backup import EtcdBackup, EtcdBackupStatus
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
-from etcd_operator.core.etcd.options import minor_number
+from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.problem import Problem, sentences
+
+#: The oldest etcd whose snapshots are tested.
+OLDEST_RESTORABLE_MINOR = "3.4"
 
 
 def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:
@@ -86,15 +90,29 @@ def request_for(source: RestoreSource, *, request: str, decryption: Decryption |
 
 
 def version_problem(backup: str, target: str) -> Problem | None:
-    """Check that etcd version `target` can restore data of version `backup`, which is "" if unknown."""
-    if not backup:
-        return None
-    distance = minor_number(target)[1] - minor_number(backup)[1]
-    if distance in (0, 1):
+    """Check that etcd version `target` can restore data of version `backup`.
+
+    Unlike an upgrade, a restore can skip minor versions. It discards the log and the cluster version, and etcd migrates
+    the database when it starts.
+
+    Args:
+        backup: A version such as "3.5.21" or "3.5", or "" if it is unknown.
+    """
+    if not backup or minor_number(OLDEST_RESTORABLE_MINOR) <= minor_number(backup) <= minor_number(target):
         return None
     message = f"The backup is from etcd {backup} and cannot be restored into etcd {target}. "
-    if distance < 0:
-        message += f"In the EtcdCluster, set spec.version to {backup} first."
+    if minor_number(backup) < minor_number(OLDEST_RESTORABLE_MINOR):
+        message += f"Upgrade its source to etcd {OLDEST_RESTORABLE_MINOR} or later, and save a new snapshot."
+    elif minor(backup) in SUPPORTED_MINORS:
+        message += f"In the EtcdCluster, set spec.version to {_recommended_version(backup)} first."
     else:
-        message += f"Restore it into a new EtcdCluster with version {backup}, then upgrade one minor version at a time."
+        message += f"Upgrade the operator to a release that supports etcd {minor(backup)}."
     return Problem(reason=RestoreReason.INCOMPATIBLE_VERSION, message=message)
+
+
+def _recommended_version(version: str) -> str:
+    """Return a value for spec.version that has the same minor version. A snapshot does not record the patch."""
+    if minor_number(version) not in MIN_UPGRADE_VERSIONS:
+        return DEFAULT_VERSION
+    _, recommended = MIN_UPGRADE_VERSIONS[minor_number(version)]
+    return recommended

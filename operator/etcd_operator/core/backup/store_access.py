@@ -5,11 +5,18 @@ because the kubelet injects them from the user's Secret.
 """
 
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from etcd_operator.api.store import AzureStore, GCSStore, S3Store, Store, VolumeStore
-from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, NAME_VARIABLE, STORE_VARIABLE, data_name
+from etcd_operator.api.store import AzureStore, GCSStore, S3Store, SnapshotFile, Store, VolumeStore
+from etcd_operator.core.helper.protocol import (
+    IDENTITY_VARIABLE,
+    IMPORT_VARIABLE,
+    NAME_VARIABLE,
+    STORE_VARIABLE,
+    ImportOptions,
+    data_name,
+)
 from etcd_operator.core.kube.names import Manifest
 
 _CREDENTIALS_VOLUME, _CA_VOLUME, _BACKUPS_VOLUME = "store-credentials", "store-ca", "backups"
@@ -56,6 +63,12 @@ def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -
     return replace(
         access, env=(*access.env, variable), mounts=(*access.mounts, *mounts), volumes=(*access.volumes, volume)
     )
+
+
+def with_import(access: StoreAccess, snapshot: SnapshotFile) -> StoreAccess:
+    """Declare that the name in `access` is the path of a snapshot file, and add the checks for it."""
+    options = ImportOptions(sha256=snapshot.sha256, allow_missing_checksum=snapshot.allow_missing_checksum)
+    return replace(access, env=(*access.env, {"name": IMPORT_VARIABLE, "value": json.dumps(asdict(options))}))
 
 
 def _access(store: Store) -> StoreAccess:

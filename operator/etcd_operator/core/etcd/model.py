@@ -12,6 +12,8 @@ from etcd_operator.core.etcd.errors import EtcdError
 
 #: etcd's administrator. With authentication enabled, etcd takes the user from a client certificate's common name.
 ROOT_USER = "root"
+#: Above this fraction of the quota, a database counts as full, because the next writes can raise the NOSPACE alarm.
+FULL_QUOTA_FRACTION = 0.9
 
 
 def hex_id(number: int) -> str:

@@ -21,6 +21,8 @@ STAGING_SUFFIX: Final = ".staging"
 #: The store as JSON (`kind`, `prefix` and kind-specific settings), and the name of the backup in it.
 STORE_VARIABLE: Final = "BACKUP_STORE"
 NAME_VARIABLE: Final = "BACKUP_NAME"
+#: `ImportOptions` as JSON. If it is set, `NAME_VARIABLE` is the path of a snapshot file.
+IMPORT_VARIABLE: Final = "BACKUP_IMPORT"
 #: An `agent.backup.save.Task` as JSON.
 TASK_VARIABLE: Final = "BACKUP_TASK"
 #: The UID of the EtcdBackup whose data to delete.
@@ -45,15 +47,19 @@ class ErrorCode(StrEnum):
     BACKUP_DAMAGED = "BackupDamaged"
     BACKUP_EXISTS = "BackupExists"
     BACKUP_NOT_FOUND = "BackupNotFound"
+    CHECKSUM_MISSING = "ChecksumMissing"
     DATA_IN_USE = "DataInUse"
     DATA_NOT_FOUND = "DataNotFound"
     DECRYPTION_KEY_MISSING = "DecryptionKeyMissing"
+    DIGEST_MISMATCH = "DigestMismatch"
     ETCD_ERROR = "EtcdError"
     FENCE_LIFTED = "FenceLifted"
     INSUFFICIENT_SPACE = "InsufficientSpace"
     INTERRUPTED = "Interrupted"
     INVALID_ARGUMENT = "InvalidArgument"
     MANIFEST_UNREADABLE = "ManifestUnreadable"
+    NOT_A_SNAPSHOT = "NotASnapshot"
+    QUOTA_EXCEEDED = "QuotaExceeded"
     SOURCE_ALARM = "SourceAlarm"
     SOURCE_CHANGED = "SourceChanged"
     STORE_ERROR = "StoreError"
@@ -61,6 +67,14 @@ class ErrorCode(StrEnum):
     VERIFICATION_FAILED = "VerificationFailed"
     WRONG_CLUSTER = "WrongCluster"
     UNKNOWN = "Unknown"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ImportOptions:
+    """The checks of a snapshot file. See `api.store.SnapshotFile`."""
+
+    sha256: str | None = None
+    allow_missing_checksum: bool = False
 
 
 @dataclass(frozen=True, slots=True)

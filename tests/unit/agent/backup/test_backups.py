@@ -68,10 +68,10 @@ def files(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir() if path.is_file()}
 
 
-async def store_backup(folder: Path, **differs: Any) -> tuple[Folder, BackupManifest]:
+async def store_backup(folder: Path, snapshot: bytes = SNAPSHOT, **differs: Any) -> tuple[Folder, BackupManifest]:
     """Create a store that contains a backup named `nightly`."""
     store, packer = Folder(folder), Packer()
-    first = packer.pack(SNAPSHOT)
+    first = packer.pack(snapshot)
     last, sha256 = packer.finish()
     await store.write(data_name("nightly", "uid", encrypted=False), pieces(first, last))
     fields: dict[str, Any] = {
@@ -87,7 +87,7 @@ async def store_backup(folder: Path, **differs: Any) -> tuple[Folder, BackupMani
         "compacted_revision": 3,
         "keys": 5,
         "confirmed": True,
-        "snapshot_bytes": len(SNAPSHOT),
+        "snapshot_bytes": len(snapshot),
         "snapshot_sha256": sha256,
         "stored_bytes": packer.size,
         "stored_sha256": packer.stored_sha256,

@@ -206,5 +206,5 @@ async def test_backup_above_the_expected_revision_is_reported_without_a_download
     store = await store_with_backup(sources)
     monkeypatch.setattr(stage, "open_source", lambda _: store)
     monkeypatch.setenv(NAME_VARIABLE, "daily")
-    assert (await stage.download_snapshot(tmp_path, "restored", max_revision))["revision"] == 7
+    assert (await stage.download_snapshot(tmp_path, "restored", max_revision, 2**31))["revision"] == 7
     assert (tmp_path / "restored.staging/snapshot.db").exists() == downloaded

@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.agent.__main__ import main
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.restore import stage
+from etcd_operator.agent.restore import space, stage
 
 
 def run(volume: Path, command: str, name: str = "restored") -> int:
@@ -61,4 +61,4 @@ def test_invalid_directory_name_is_refused(tmp_path: Path, name: str) -> None:
 
 def test_insufficient_space_is_reported(tmp_path: Path) -> None:
     with pytest.raises(AgentError, match=r"Increase spec\.storage\.size"):
-        stage.check_volume_space(tmp_path, 2**60)
+        space.check_volume_space(tmp_path, 2**60)

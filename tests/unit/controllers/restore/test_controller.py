@@ -171,7 +171,7 @@ def test_chosen_backup_is_not_replaced_by_newer_one(world: World) -> None:
     [
         ({**COMPLETE, "phase": "Failed"}, "BackupFailed", "choose another backup"),
         ({"phase": "Running"}, "BackupInProgress", f"Waiting for EtcdBackup {BACKUP} to complete."),
-        ({**COMPLETE, "etcdVersion": "3.8.0"}, "IncompatibleVersion", "set spec.version to 3.8.0 first"),
+        ({**COMPLETE, "etcdVersion": "3.8.0"}, "IncompatibleVersion", "a release that supports etcd 3.8"),
     ],
 )
 def test_unrestorable_backup_is_reported(world: World, status: Manifest, reason: str, expected_text: str) -> None:

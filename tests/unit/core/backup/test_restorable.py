@@ -11,7 +11,7 @@ from etcd_operator.api.restore import RestoreSource
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
-from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of
+from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of, version_problem
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
 from support.builders import etcd_cluster
@@ -66,3 +66,24 @@ def test_bootstrap_uses_same_restorability_check(status: dict[str, Any] | None) 
         assert result == (None, expected)
     else:
         assert result == (request_for(expected, request="bootstrap", decryption=None), None)
+
+
+@pytest.mark.parametrize("backup", ["", "3.4", "3.5.11", "3.6", "3.6.99"])
+def test_same_or_older_minor_version_is_restorable(backup: str) -> None:
+    assert version_problem(backup, "3.6.16") is None
+
+
+@pytest.mark.parametrize(
+    ("backup", "advice"),
+    [
+        ("3.3", "Upgrade its source to etcd 3.4"),
+        ("2.5", "Upgrade its source to etcd 3.4"),
+        ("3.6", "set spec.version to 3.6.16"),
+        ("3.7.0", "set spec.version to 3.7.3"),
+        ("4.5", "Upgrade the operator"),
+    ],
+)
+def test_incompatible_version_has_advice_that_the_api_accepts(backup: str, advice: str) -> None:
+    problem = version_problem(backup, "3.5.35")
+    assert problem is not None
+    assert advice in problem.message

@@ -116,7 +116,7 @@ spec:
                       description: |-
                         Spec of the new EtcdCluster. If the spec is rejected, you can correct it here. Later, edit the EtcdCluster.
 
-                        The etcd minor version must be the same as that of the backup, or one higher. The spec can have at most 128 KiB as JSON.
+                        The etcd minor version must be the same as that of the backup, or higher. The spec can have at most 128 KiB as JSON.
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                       properties:

@@ -14,12 +14,12 @@ from etcd_operator.api.cluster.defragmentation import MAX_REQUEST_CHARACTERS, De
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.window import opening_time
-from etcd_operator.core.etcd.model import AlarmKind, MemberReport
+from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION, AlarmKind, MemberReport
 from etcd_operator.core.kube.names import DEFRAGMENT
 from etcd_operator.core.kube.timestamps import timestamp
 
-#: Above these fractions of the quota, a file is near the quota, or so close that the next writes can raise the alarm.
-NEAR_QUOTA_FRACTION, FULL_QUOTA_FRACTION = 0.8, 0.9
+#: Above this fraction of the quota, a file is near the quota.
+NEAR_QUOTA_FRACTION = 0.8
 #: The smallest gain that is worth a defragmentation. It is a fraction of the quota to start a run near the quota, and
 #: of the file to include a member in a run.
 MIN_GAIN_FRACTION = 0.1

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.restore import BackupSource, RestoreRequest
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.plan.common.helper_pods import (
     diagnose_helper_pod,
 )
@@ -37,14 +38,15 @@ class DownloadedBackup:
     """The fields of a backup's manifest that a restore needs.
 
     The snapshot's revision is between `revision` and `latest_revision`, inclusive.
-    `keys` is the key count at `revision`.
+    `keys` is the key count at `revision`, or `None` if an imported snapshot has too many to count.
     """
 
     revision: int
     latest_revision: int
-    keys: int
+    keys: int | None
     version: str
     sha256: str
+    is_auth_enabled: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -151,8 +153,8 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
     return is_reported or status.bootstrap is None
 
 
-def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
-    """Return the hash of a request or a bootstrap source. The restore starts over when the hash changes."""
+def hash_restore_request(model: RestoreRequest | BackupSource | EtcdClusterSpec) -> str:
+    """Return the hash of an input of a restore. The restore starts over when the hash changes."""
     fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
     return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]
 
@@ -258,9 +260,10 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
         return DownloadedBackup(
             revision=int(status.result["revision"]),
             latest_revision=int(status.result["latest_revision"]),
-            keys=int(status.result["keys"]),
+            keys=None if status.result["keys"] is None else int(status.result["keys"]),
             version=str(status.result["etcd_version"]),
             sha256=str(status.result["snapshot_sha256"]),
+            is_auth_enabled=bool(status.result.get("auth_enabled")),
         )
     except (ValueError, KeyError, TypeError):
         return None

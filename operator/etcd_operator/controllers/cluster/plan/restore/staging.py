@@ -62,7 +62,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
-from etcd_operator.core.backup.store_access import with_identity
+from etcd_operator.core.backup.store_access import with_identity, with_import
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import has_failed
 from etcd_operator.core.kube.timestamps import timestamp
@@ -139,10 +139,16 @@ def _plan_staging(state: ClusterState) -> Plan | None:
 
 def _retry_bootstrap_restore(state: ClusterState, restore: Restore) -> Plan:
     """Retry a failed bootstrap from a backup. The cluster has no alternative, and the store may have been fixed."""
+    if restore.failed_spec_hash not in ("", _hash_spec(state)):
+        return record_restore(state.desired, None, f"Retrying the restore with the changed spec. {restore.problem}")
     if restore.incompatible or state.observed.at - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
         return Plan(waiting=restore.problem)
     retry = replace(restore, phase="Staging", since=timestamp(state.observed.at), problem="", error_code="")
     return record_restore(state.desired, retry, f"Retrying the failed restore. {restore.problem}")
+
+
+def _hash_spec(state: ClusterState) -> str:
+    return hash_restore_request(state.desired.spec)
 
 
 def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
@@ -257,6 +263,7 @@ def _stage_volumes(state: ClusterState, restore: Restore, request: RestoreReques
         now = timestamp(state.observed.at)
         failed = replace(restore, phase="Failed", since=now, problem=problem, incompatible=bool(incompatibility))
         failed = replace(failed, error_code=next((volume.error_code for volume in volumes if volume.permanent), ""))
+        failed = replace(failed, failed_spec_hash=_hash_spec(state))
         return record_restore(state.desired, failed, f"The restore failed. {problem}")
     reserved = tuple(
         Annotate.of(volume.claim, "Reserving a directory for the restored data.", annotations=reservation)
@@ -312,6 +319,8 @@ def _create_staging_pods(
         elif access := backup_access(state, request.location):
             if request.decryption:
                 access = with_identity(access, request.decryption.identity_ref.name)
+            if request.location.snapshot:
+                access = with_import(access, request.location.snapshot)
             manifest = build_staging_pod(desired, restore, access, placement)
         else:
             return create_relay(state, restore, request.location)
@@ -324,6 +333,11 @@ def _incompatibility_reason(state: ClusterState, request: RestoreRequest, volume
     for backup in filter(None, (volume.backup for volume in volumes)):
         if mismatch := version_problem(backup.version, state.desired.spec.version):
             return mismatch.message
+        if backup.is_auth_enabled and not state.desired.client_tls:
+            return (
+                "Authentication is enabled in the backup, and the operator can authenticate only with a client "
+                "certificate. Restore it into an EtcdCluster whose spec.tls.client.mode is not Disabled."
+            )
         if request.sha256 and backup.sha256 != request.sha256:
             return "The stored snapshot differs from the requested one. The backup was overwritten."
     return None

@@ -65,10 +65,11 @@ def build_staging_pod(
     """Build the pod that stages a backup on a member's volume."""
     max_revision = f"--max-revision={restore.max_source_revision}"
     fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", max_revision)
+    fetch["command"].append(f"--quota-bytes={desired.spec.options.quota_backend_bytes.bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
     etcdutl, finish = _restore_containers(desired, restore, target.member, target.image)
-    etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum.
+    etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum, if there is one.
     return _pod(desired, target, [fetch, etcdutl, finish], access)
 
 

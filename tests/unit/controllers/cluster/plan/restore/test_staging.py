@@ -346,8 +346,8 @@ def test_stalled_shutdown_is_reported() -> None:
 @pytest.mark.parametrize(
     ("request_", "problem"),
     [
-        ({"etcdVersion": "3.8.1"}, "set spec.version to 3.8.1 first"),
-        ({"etcdVersion": "3.5.35"}, "Restore it into a new EtcdCluster with version"),
+        ({"etcdVersion": "3.8.1"}, "a release that supports etcd 3.8"),
+        ({"etcdVersion": "3.3.27"}, "Upgrade its source to etcd 3.4"),
         ({"location": None}, "does not specify a backup"),
     ],
 )

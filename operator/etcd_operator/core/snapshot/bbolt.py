@@ -1,0 +1,189 @@
+"""A reader for bbolt, the format of etcd's database (internal/common in go.etcd.io/bbolt).
+
+The file is a tree of pages. Its root lists the buckets, and each bucket is a tree of sorted entries. Every offset is
+checked and no page is read twice, so a crafted file cannot cause a loop or a large allocation.
+"""
+
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import BinaryIO, Final, NamedTuple
+
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError, damaged
+
+#: Page ID, flags, number of elements, and number of overflow pages.
+_PAGE: Final = struct.Struct("<QHHI")
+#: Magic, format version, page size, flags, root page, sequence, freelist page, page count, transaction ID, checksum.
+_META: Final = struct.Struct("<IIIIQQQQQQ")
+#: Offset of the key from the element, key size, and child page.
+_BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
+#: Flags, offset of the key from the element, key size, and value size.
+_LEAF_ELEMENT: Final = struct.Struct("<IIII")
+#: Root page and sequence. If the root page is 0, the bucket's only page follows.
+_BUCKET: Final = struct.Struct("<QQ")
+_MAGIC_AND_VERSION: Final = struct.pack("<II", 0xED0CDAED, 2)
+_BRANCH_PAGE, _LEAF_PAGE, _BUCKET_ENTRY = 1, 2, 1
+_META_PAGES: Final = 2
+#: bbolt uses the page size of the machine that created the file.
+_PAGE_SIZES: Final = (4096, 8192, 16384, 32768, 65536)
+_MAX_KEY_BYTES: Final = 32768
+#: The most that is read at once. It covers a page's elements, and a key of etcd's default request limit.
+MAX_READ_BYTES: Final = 2 * 1024 * 1024
+#: How much of the file `parse_header` needs.
+HEADER_BYTES: Final = _META_PAGES * max(_PAGE_SIZES)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Header:
+    """The content of a meta page."""
+
+    page_bytes: int
+    page_count: int
+    root_page: int
+    transaction: int
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of the database. A member's file is larger, because bbolt allocates space in advance."""
+        return self.page_bytes * self.page_count
+
+
+class Entry(NamedTuple):
+    """An entry of a bucket. `value` has at most `MAX_READ_BYTES`, and `size_bytes` is the space that it all takes."""
+
+    key: bytes
+    value: bytes
+    size_bytes: int
+    is_bucket: bool
+
+
+def is_bbolt(head: bytes) -> bool:
+    """Return whether the start of a file is that of a bbolt database."""
+    return head.startswith(_MAGIC_AND_VERSION, _PAGE.size)
+
+
+def parse_header(head: bytes) -> Header:
+    """Return the newer meta page from the first `HEADER_BYTES` of a file. Raises `InvalidSnapshotError`."""
+    first = _parse_meta(head)
+    if first is None:
+        raise damaged("The header of the database is truncated or corrupt.")
+    second = _parse_meta(head[first.page_bytes :])
+    is_second_newer = second and second.page_bytes == first.page_bytes and second.transaction > first.transaction
+    return second if second and is_second_newer else first
+
+
+def _parse_meta(page: bytes) -> Header | None:
+    if len(page) < _PAGE.size + _META.size or not is_bbolt(page):
+        return None
+    _, _, page_bytes, _, root_page, _, _, page_count, transaction, checksum = _META.unpack_from(page, _PAGE.size)
+    if checksum != _fnv1a(page[_PAGE.size : _PAGE.size + _META.size - 8]):
+        return None
+    if page_bytes not in _PAGE_SIZES or page_count <= _META_PAGES:
+        return None
+    return Header(page_bytes=page_bytes, page_count=page_count, root_page=root_page, transaction=transaction)
+
+
+def _fnv1a(data: bytes) -> int:
+    value = 0xCBF29CE484222325
+    for byte in data:
+        value = (value ^ byte) * 0x100000001B3 % 2**64
+    return value
+
+
+class Database:
+    """One pass over a seekable file: each bucket can be read once. All methods raise `InvalidSnapshotError`."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        file.seek(0)
+        self.header = parse_header(file.read(HEADER_BYTES))
+        if file.seek(0, 2) < self.header.size_bytes:
+            raise damaged("The database is truncated.")
+        self._is_visited = bytearray(self.header.page_count)
+        self._visited_pages = _META_PAGES
+
+    @property
+    def visited_bytes(self) -> int:
+        """The size of the pages that were read. After all buckets, this is etcd's size in use."""
+        return self._visited_pages * self.header.page_bytes
+
+    def buckets(self) -> Iterator[tuple[bytes, Iterator[Entry]]]:
+        """Yield the name of each bucket, and an iterator over its entries in the order of their keys."""
+        for entry in self._walk(self.header.root_page):
+            if not entry.is_bucket or len(entry.value) < _BUCKET.size:
+                raise _corrupt()
+            root_page, _ = _BUCKET.unpack_from(entry.value)
+            if root_page:
+                yield entry.key, self._walk(root_page)
+            else:
+                page = entry.value[_BUCKET.size :]
+                yield entry.key, self._leaf_entries(page, offset=0, size_bytes=len(page))
+
+    def _walk(self, root_page: int) -> Iterator[Entry]:
+        self._visit(root_page)
+        pending, previous_key = [root_page], b""
+        while pending:
+            page_id = pending.pop()
+            page, size_bytes = self._read_page(page_id)
+            if _PAGE.unpack_from(page)[1] == _BRANCH_PAGE:
+                for _, _, child in reversed(list(_BRANCH_ELEMENT.iter_unpack(_elements(page)))):
+                    self._visit(child)
+                    pending.append(child)
+                continue
+            for entry in self._leaf_entries(page, offset=page_id * self.header.page_bytes, size_bytes=size_bytes):
+                if entry.key <= previous_key:
+                    raise _corrupt()
+                previous_key = entry.key
+                yield entry
+
+    def _visit(self, page_id: int) -> None:
+        if not _META_PAGES <= page_id < self.header.page_count or self._is_visited[page_id]:
+            raise _corrupt()
+        self._is_visited[page_id] = True
+        self._visited_pages += 1
+
+    def _read_page(self, page_id: int) -> tuple[bytes, int]:
+        """Return the start of a page with its overflow pages, and their whole size."""
+        page_bytes = self.header.page_bytes
+        self._file.seek(page_id * page_bytes)
+        page = self._file.read(page_bytes)
+        stored_id, _, _, overflow = _PAGE.unpack_from(page)
+        if stored_id != page_id:
+            raise _corrupt()
+        for overflow_id in range(page_id + 1, page_id + 1 + overflow):
+            self._visit(overflow_id)
+        if overflow:
+            page += self._file.read(min(overflow * page_bytes, MAX_READ_BYTES))
+        return page, (1 + overflow) * page_bytes
+
+    def _leaf_entries(self, page: bytes, *, offset: int, size_bytes: int) -> Iterator[Entry]:
+        """Yield the entries of a leaf of `size_bytes` at `offset` in the file. `page` is its start."""
+        if len(page) < _PAGE.size or _PAGE.unpack_from(page)[1] != _LEAF_PAGE:
+            raise _corrupt()
+        elements = _elements(page)
+        previous_end = _PAGE.size + len(elements)
+        for index, (flags, position, key_bytes, value_bytes) in enumerate(_LEAF_ELEMENT.iter_unpack(elements)):
+            start = _PAGE.size + index * _LEAF_ELEMENT.size + position
+            end = start + key_bytes + value_bytes
+            if start < previous_end or end > size_bytes or key_bytes > _MAX_KEY_BYTES:
+                raise _corrupt()
+            previous_end = end
+            wanted_bytes = key_bytes + min(value_bytes, MAX_READ_BYTES)
+            content = page[start : start + wanted_bytes]
+            if len(content) < wanted_bytes:
+                self._file.seek(offset + start)
+                content = self._file.read(wanted_bytes)
+            entry_bytes = _LEAF_ELEMENT.size + key_bytes + value_bytes
+            yield Entry(content[:key_bytes], content[key_bytes:], entry_bytes, flags == _BUCKET_ENTRY)
+
+
+def _elements(page: bytes) -> bytes:
+    """Return the array that follows the page header. Branch and leaf elements have the same size."""
+    end = _PAGE.size + _PAGE.unpack_from(page)[2] * _LEAF_ELEMENT.size
+    if end > len(page):
+        raise _corrupt()
+    return page[_PAGE.size : end]
+
+
+def _corrupt() -> InvalidSnapshotError:
+    return damaged("The pages of the database are inconsistent.")

@@ -1,0 +1,155 @@
+"""Reads the facts that a restore needs from etcd's buckets (server/storage/schema/bucket.go)."""
+
+import re
+from array import array
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import BinaryIO, Final
+
+from etcd_operator.core.snapshot.bbolt import Database, Entry
+from etcd_operator.core.snapshot.errors import damaged, not_a_snapshot
+
+#: Counting keys takes 12 bytes of memory for each stored revision.
+MAX_COUNTED_REVISIONS: Final = 8_000_000
+#: The keys are compared in this many groups, so that only one group needs a dictionary at a time.
+_GROUPS: Final = 256
+#: An entry of the bucket `key` is named MAIN_SUB, with 8 bytes for each number. A deletion has one more byte.
+_REVISION_BYTES: Final = 17
+#: Leaves room for the revision bump in etcd's 64 bits.
+_MAX_REVISION: Final = 2**62
+#: The protobuf tag of KeyValue.key, which is the first field.
+_KEY_TAG: Final = b"\x0a"
+_MAX_VARINT_BYTES: Final = 5
+_VERSION: Final = re.compile(rb"(\d{1,3})\.(\d{1,3})\.")
+_SETTINGS: Final = {
+    b"meta": (b"storageVersion", b"finishedCompactRev", b"scheduledCompactRev"),
+    b"cluster": (b"clusterVersion",),
+    b"auth": (b"authEnabled",),
+}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Settings:
+    """The facts that need only a few pages.
+
+    Attributes:
+        version: The higher one of the cluster version and the storage version, such as "3.5". It is "" if etcd had not
+            recorded either yet.
+        compacted_revision: The revision of the last compaction that was started, or 0.
+    """
+
+    version: str
+    is_auth_enabled: bool
+    compacted_revision: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Contents:
+    """The facts that need all pages.
+
+    Attributes:
+        stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. Old releases
+            can compact their latest entries away, so etcd's revision can be higher: see `Settings`.
+        keys: The number of keys, or None if there are more than `MAX_COUNTED_REVISIONS`.
+        size_bytes: The size of the database, to which etcd's quota applies.
+        in_use_bytes: The size without free pages.
+        current_bytes: An estimate of `in_use_bytes` after a compaction of all history. It is `in_use_bytes` if `keys`
+            is None.
+    """
+
+    stored_revision: int
+    keys: int | None
+    size_bytes: int
+    in_use_bytes: int
+    current_bytes: int
+
+
+def read_settings(file: BinaryIO) -> Settings:
+    """Read the settings of an uncompressed snapshot. Raises `InvalidSnapshotError`."""
+    values: dict[bytes, bytes] = {}
+    missing_buckets = {b"key", b"meta"}
+    for name, entries in Database(file).buckets():
+        missing_buckets.discard(name)
+        if name in _SETTINGS:
+            values |= {entry.key: entry.value for entry in entries if entry.key in _SETTINGS[name]}
+    if missing_buckets:
+        raise not_a_snapshot("The file is the bbolt database of another program. Use 'etcdctl snapshot save'.")
+    matches = (_VERSION.match(values.get(key, b"")) for key in (b"storageVersion", b"clusterVersion"))
+    version = max(((int(match[1]), int(match[2])) for match in matches if match), default=())
+    compactions = (values.get(key, b"") for key in (b"finishedCompactRev", b"scheduledCompactRev"))
+    return Settings(
+        version=".".join(map(str, version)),
+        is_auth_enabled=values.get(b"authEnabled") == b"\x01",
+        compacted_revision=max(map(_main_revision, compactions)),
+    )
+
+
+def read_contents(file: BinaryIO) -> Contents:
+    """Check the structure of an uncompressed snapshot, and measure its keys. Raises `InvalidSnapshotError`."""
+    database, history = Database(file), _History()
+    for name, entries in database.buckets():
+        for entry in entries:
+            if name == b"key":
+                history.add(entry)
+    keys, current_bytes = None, database.visited_bytes
+    if history.count <= MAX_COUNTED_REVISIONS:
+        keys, key_bytes = 0, 0
+        for size_bytes in history.current_sizes():
+            keys += 1
+            key_bytes += size_bytes
+        current_bytes = database.visited_bytes * key_bytes // max(history.total_bytes, 1)
+    return Contents(
+        stored_revision=_main_revision(history.last_name),
+        keys=keys,
+        size_bytes=database.header.size_bytes,
+        in_use_bytes=database.visited_bytes,
+        current_bytes=current_bytes,
+    )
+
+
+class _History:
+    """The writes and deletions in the bucket `key`. A key is represented by its 64-bit hash."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.total_bytes = 0
+        self.last_name = b""
+        self._groups = [(array("q"), array("I")) for _ in range(_GROUPS)]
+
+    def add(self, entry: Entry) -> None:
+        if len(entry.key) not in (_REVISION_BYTES, _REVISION_BYTES + 1):
+            raise damaged("The database has an invalid revision.")
+        self.count += 1
+        self.total_bytes += entry.size_bytes
+        self.last_name = entry.key
+        # An earlier revision bump leaves an entry without a value.
+        if entry.value and self.count <= MAX_COUNTED_REVISIONS:
+            key_hash = hash(_key_of(entry.value))
+            hashes, sizes = self._groups[key_hash % _GROUPS]
+            hashes.append(key_hash)
+            is_deletion = len(entry.key) > _REVISION_BYTES
+            sizes.append(0 if is_deletion else min(entry.size_bytes, 2**32 - 1))
+
+    def current_sizes(self) -> Iterator[int]:
+        """Yield the size of the latest entry of each key that is not deleted."""
+        for hashes, sizes in self._groups:
+            latest = dict(zip(hashes, sizes, strict=True))
+            yield from filter(None, latest.values())
+
+
+def _key_of(key_value: bytes) -> bytes:
+    """Return the key of an encoded mvccpb.KeyValue, without decoding the other fields."""
+    if key_value.startswith(_KEY_TAG):
+        length = 0
+        for index, byte in enumerate(key_value[1 : 1 + _MAX_VARINT_BYTES]):
+            length |= (byte & 0x7F) << 7 * index
+            if not byte & 0x80:
+                return key_value[index + 2 : index + 2 + length]
+    raise damaged("The database has an entry that is not a key of etcd.")
+
+
+def _main_revision(encoded: bytes) -> int:
+    revision = int.from_bytes(encoded[:8], "big")
+    if revision > _MAX_REVISION:
+        raise damaged("The database has an invalid revision.")
+    return revision
