@@ -255,7 +255,7 @@ class BindingMigrationStatus(ApiModel):
     switched: bool = False
     """Whether every API server uses the EtcdCluster. spec.migration can then be removed."""
     nodes: Annotated[tuple[MigrationNodeStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
-    """The control plane nodes. Empty while they cannot be read."""
+    """The control plane nodes, as last observed."""
 
 
 class ApiServerBindingStatus(ApiModel):

@@ -1,8 +1,8 @@
 """Switch a node's kube-apiserver to another etcd.
 
 The program runs as root with the node's PID namespace, network and /etc/kubernetes. A refused or reverted change is a
-result, not an error. The program fails only if it leaves an unverified manifest in place. The kubelet then restarts it,
-because no other component may be able to finish or roll back the change.
+result, not an error. The program fails only if it leaves an unverified manifest in place, or a migration relies on it.
+The kubelet then restarts it, because no other component may be able to finish or roll back the change.
 """
 
 import contextlib
@@ -13,9 +13,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from etcd_operator.agent.apiserver.etcd_reader import open_etcd_reader
 from etcd_operator.agent.apiserver.node_files import NodeFiles
+from etcd_operator.agent.apiserver.old_etcd import read_migration
+from etcd_operator.agent.apiserver.preflight import RefusedError
 from etcd_operator.agent.apiserver.readiness import ApiServerMonitor
 from etcd_operator.agent.apiserver.record import ReplacementStore
+from etcd_operator.agent.apiserver.standby import StandbySwitch
 from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.apiserver.reasons import Reason
@@ -35,7 +39,12 @@ def run(folder: Path, files: NodeFiles, watch: ApiServerMonitor, *, digest: str 
         if digest and task.digest(cert_files) != digest:
             raise TaskInvalidError("The task in the Secret was replaced after the agent pod was created.")
         with _node_lock(files):
-            return Switch(task=task, certificate=cert_files, files=files, watch=watch).run()
+            if task.cutover is None:
+                return Switch(task=task, certificate=cert_files, files=files, watch=watch).run()
+            with open_etcd_reader() as etcd:
+                return StandbySwitch(
+                    task=task, cutover=task.cutover, certificate=cert_files, files=files, watch=watch, etcd=etcd
+                ).run()
     except TaskInvalidError as error:
         return Result(result="Refused", reason=Reason.TASK_INVALID, message=str(error))
     except Exception as error:  # noqa: BLE001 - every failure must reach the termination message
@@ -62,9 +71,22 @@ def main(folder: Path, digest: str) -> dict[str, Any]:
     """Return the `Result` of the task. Raises `AgentError` if another run must finish or roll back the change."""
     files = NodeFiles()
     result = run(folder, files, ApiServerMonitor(), digest=digest)
-    if result.reason == Reason.AGENT_FAILED and _is_replacement_pending(files):
+    is_interrupted = result.reason == Reason.AGENT_FAILED and _is_replacement_pending(files)
+    may_be_transient = result.result == "Refused" and result.reason != Reason.TASK_INVALID
+    if is_interrupted or (may_be_transient and _has_promised_to_switch(folder, files)):
         raise AgentError(ErrorCode.INTERRUPTED, result.message)
     return dict(json.loads(result.to_json()))
+
+
+def _has_promised_to_switch(folder: Path, files: NodeFiles) -> bool:
+    """Return whether an agent with this task may have reported that it waits. A fenced cluster cannot replace it."""
+    cutover = None
+    try:
+        cutover = Task.parse((folder / TASK_FILE).read_bytes()).cutover
+        record = read_migration(files)
+    except (OSError, RefusedError, TaskInvalidError):
+        return cutover is not None
+    return cutover is not None and record is not None and record.fence_id == cutover.fence_id
 
 
 def _is_replacement_pending(files: NodeFiles) -> bool:

@@ -19,7 +19,7 @@ from etcd_operator.core.apiserver.etcd_checks import (
 )
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import container, host_path
-from etcd_operator.core.apiserver.task import BOUND_BY, Task
+from etcd_operator.core.apiserver.task import BOUND_BY, Cutover, Task
 from etcd_operator.core.etcd.model import Comparison, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
@@ -91,14 +91,14 @@ def check_switch(
 
     `pod` is the current static pod. Also raises `ManifestError` and `UnreadableArgumentsError`.
     """
-    target = replace(_storage_config(task, desired), tls=identity)
-    configured = _storage_config(task, pod)
+    target = replace(storage_config(task, desired), tls=identity)
+    configured = storage_config(task, pod)
     same_prefix = configured.prefix == target.prefix
     trusted = same_prefix and _is_already_bound(task, pod, configured.servers)
     current = None
     if configured.servers and not task.accept_different_data:
         try:
-            current = _storage_config_with_tls(task, pod, files)
+            current = storage_config_with_tls(task, pod, files)
         except RefusedError:
             if not trusted:
                 raise
@@ -117,8 +117,8 @@ def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFil
     The other API servers keep using the current etcd, and they cannot all switch at once. Each side is probed with the
     certificate that its own flags name. Raises the same errors as `check_switch`.
     """
-    original = _storage_config_with_tls(task, desired, files)
-    current = _storage_config_with_tls(task, pod, files)
+    original = storage_config_with_tls(task, desired, files)
+    current = storage_config_with_tls(task, pod, files)
     probe = prober(original, current)
     if probe.same_cluster and original.prefix == current.prefix:
         return
@@ -132,6 +132,24 @@ def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFil
     )
 
 
+def check_standby(
+    task: Task, cutover: Cutover, *, source: StorageConfig, target: StorageConfig, prober: EtcdProber
+) -> None:
+    """Raise `RefusedError` unless all endpoints respond, and belong to the source and the target of the migration."""
+    target_probe = prober(target, None)
+    _check_cluster_ids(task, target_probe.target_ids)
+    _check_reachable(target, target_probe.target_errors, same_etcd=False)
+    source_probe = prober(source, None)
+    _check_reachable(source, source_probe.target_errors, same_etcd=False)
+    if set(source_probe.target_ids.values()) != {cutover.source_cluster_id}:
+        raise RefusedError(
+            Reason.CLUSTER_ID_MISMATCH,
+            f"The migration copies etcd cluster {cutover.source_cluster_id}, but the API server uses"
+            f" {describe_endpoints(source_probe.target_ids) or 'no etcd'}. Correct spec.source.endpoints of the"
+            " EtcdMigration.",
+        )
+
+
 def _is_already_bound(task: Task, pod: Manifest, servers: Collection[str]) -> bool:
     """Return whether this binding already configured the API server for the target etcd.
 
@@ -143,15 +161,15 @@ def _is_already_bound(task: Task, pod: Manifest, servers: Collection[str]) -> bo
     return bool(task.cluster_id) and is_ours and bool(servers) and set(servers) <= set(task.known_endpoints)
 
 
-def _storage_config(task: Task, pod: Manifest) -> StorageConfig:
+def storage_config(task: Task, pod: Manifest) -> StorageConfig:
     """Return the pod's endpoints and normalized prefix, without a certificate."""
     servers, prefix = arguments.servers_and_prefix(container(pod, task.container))
     return StorageConfig(servers=split_servers(servers), tls=None, prefix=prefix)
 
 
-def _storage_config_with_tls(task: Task, pod: Manifest, files: NodeFiles) -> StorageConfig:
+def storage_config_with_tls(task: Task, pod: Manifest, files: NodeFiles) -> StorageConfig:
     """Also read the certificate that the pod's flags name, if it uses TLS. Raises `RefusedError`."""
-    config = _storage_config(task, pod)
+    config = storage_config(task, pod)
     if not any(server.startswith("https://") for server in config.servers):
         return config
     flags = arguments.flags(container(pod, task.container))

@@ -1,6 +1,7 @@
 """Lists the node's kube-apiserver processes from /proc."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -37,6 +38,20 @@ def list_api_server_processes(proc: Path) -> dict[ProcessID, Mapping[str, str]]:
             continue
         processes[ProcessID(boot, int(folder.name), int(start))] = flags
     return processes
+
+
+def find_processes(proc: Path, commands: Collection[Sequence[str]]) -> list[int]:
+    """Return the PIDs of the API servers that have the arguments of one of the commands.
+
+    The etcd flags alone are not enough, because the node's pods can run the API servers of other clusters.
+    """
+    wanted = {"\0".join((*command[1:], "")).encode() for command in commands}
+    pids = []
+    for process in list_api_server_processes(proc):
+        with suppress(OSError):  # The process exited.
+            if (proc / str(process.pid) / "cmdline").read_bytes().partition(b"\0")[2] in wanted:
+                pids.append(process.pid)
+    return pids
 
 
 def has_flags(flags: Mapping[str, str], expected: Mapping[str, str]) -> bool:

@@ -1,13 +1,16 @@
 """Waits until a kube-apiserver process with the expected flags is ready."""
 
 import http.client
+import os
+import signal
 import ssl
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcd_operator.agent.apiserver.processes import ProcessID, has_flags, list_api_server_processes
+from etcd_operator.agent.apiserver.processes import ProcessID, find_processes, has_flags, list_api_server_processes
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import Probe
 from etcd_operator.core.problem import Problem
@@ -57,10 +60,23 @@ class ApiServerMonitor:
     prober: Callable[[Probe], Problem | None] = probe_readiness
     now: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
+    send_signal: Callable[[int, int], None] = os.kill
 
     def running(self) -> frozenset[ProcessID]:
         """Return all kube-apiserver processes on the node, regardless of their flags."""
         return frozenset(list_api_server_processes(self.proc))
+
+    def is_running(self, flags: Mapping[str, str]) -> bool:
+        """Return whether a kube-apiserver process has these etcd flags."""
+        return bool(self._matching_processes(flags, ()))
+
+    def kill(self, commands: Collection[Sequence[str]]) -> bool:
+        """Kill the API servers that run one of the commands. Return whether there was one."""
+        pids = find_processes(self.proc, commands)
+        for pid in pids:
+            with suppress(OSError):  # It has exited, or a security policy forbids the signal and the kubelet stops it.
+                self.send_signal(pid, signal.SIGKILL)
+        return bool(pids)
 
     def wait(
         self, flags: Mapping[str, str], probe: Probe, *, exclude: Collection[ProcessID], timeout: float

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 from etcd_operator.agent.apiserver.node_files import NodeFiles
+from etcd_operator.agent.apiserver.old_etcd import check_not_abandoned, retire_stacked_etcd
 from etcd_operator.agent.apiserver.preflight import EtcdProber, RefusedError, check_revert, check_switch, probe_etcd
 from etcd_operator.agent.apiserver.processes import ProcessID
 from etcd_operator.agent.apiserver.readiness import ApiServerMonitor
@@ -37,7 +38,7 @@ from etcd_operator.core.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class _NodeState:
+class NodeState:
     """The node's manifest text, the parsed pod, the desired pod, and any pending replacement."""
 
     text: bytes
@@ -77,22 +78,35 @@ class Switch:
             )
 
     def _run(self) -> Result:
-        paths = self._certificate_files()
+        result = self._switch()
+        if result.succeeded and self.task.retire_stacked_etcd:
+            retire_stacked_etcd(self.files)
+        return result
+
+    def _prepare(self, paths: Mapping[str, bytes]) -> NodeState:
+        """Clean up after an interrupted run, and read the node's state."""
         for name in (STATIC_POD_PATH, SAVED_MANIFEST_PATH, RECORD_PATH, *paths):
             self.files.clean_up(name)
         node = self._load_state()
         self._check_mounted(node.desired, paths)
+        return node
+
+    def _switch(self) -> Result:
+        paths = self._certificate_files()
+        node = self._prepare(paths)
         if node.desired == node.pod:
             return self._resume(node, paths)
         self._check_no_drift(node)
         if self.task.verify_target:
             identity = tls_identity(self.certificate)
             check_switch(self.task, node.pod, node.desired, identity=identity, files=self.files, prober=self.prober)
-        elif self.task.require_same_etcd:
-            check_revert(self.task, node.pod, node.desired, files=self.files, prober=self.prober)
+        else:
+            check_not_abandoned(self.files, arguments.split_servers(self.task.flags.get("etcd-servers") or ""))
+            if self.task.require_same_etcd:
+                check_revert(self.task, node.pod, node.desired, files=self.files, prober=self.prober)
         return self._verify_or_roll_back(self._replace(node, paths), node.desired)
 
-    def _resume(self, node: _NodeState, paths: Mapping[str, bytes]) -> Result:
+    def _resume(self, node: NodeState, paths: Mapping[str, bytes]) -> Result:
         """Run the remaining steps when the desired manifest is already in place."""
         if node.pending and node.pending.failure:
             return self._roll_back(node.pending)
@@ -116,14 +130,14 @@ class Switch:
             paths[path] = self.certificate[file]
         return paths
 
-    def _load_state(self) -> _NodeState:
+    def _load_state(self) -> NodeState:
         """Read the node's state, and undo a replacement that stopped before it wrote the manifest."""
         text = self.files.read(STATIC_POD_PATH)
         if text is None:
             raise RefusedError(Reason.MANIFEST_MISSING, f"The file {STATIC_POD_PATH} does not exist on the node.")
         pod = static_pod.read(text)
         desired = static_pod.apply_task(pod, self.task)
-        return _NodeState(text=text, pod=pod, desired=desired, pending=self._recover_pending(digest(text)))
+        return NodeState(text=text, pod=pod, desired=desired, pending=self._recover_pending(digest(text)))
 
     def _recover_pending(self, current_digest: str) -> ReplacementRecord | None:
         """Return the unverified replacement for the current manifest. Undo one that left the old manifest in place."""
@@ -155,7 +169,7 @@ class Switch:
                     " directory at the same path.",
                 )
 
-    def _check_no_drift(self, node: _NodeState) -> None:
+    def _check_no_drift(self, node: NodeState) -> None:
         """Raise if anything but a previous run changed the etcd flags since the operator read them."""
         current = self._flags(node.pod)
         if node.pending or current in (self.task.observed_flags, self._flags(node.desired)):
@@ -169,7 +183,7 @@ class Switch:
     def _flags(self, pod: Manifest) -> dict[str, str]:
         return arguments.flags(static_pod.container(pod, self.task.container))
 
-    def _replace(self, node: _NodeState, paths: Mapping[str, bytes]) -> ReplacementRecord:
+    def _replace(self, node: NodeState, paths: Mapping[str, bytes]) -> ReplacementRecord:
         """Write the rollback data, then the certificate files, then the desired manifest.
 
         If the current manifest never became ready, its predecessor remains the rollback target.

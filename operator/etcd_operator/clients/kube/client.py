@@ -35,7 +35,7 @@ from etcd_operator.clients.kube.errors import (
 )
 from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList, is_left_out
 from etcd_operator.clients.kube.rate_limit import RateLimiter
-from etcd_operator.clients.kube.resources import Resource, resource_of
+from etcd_operator.clients.kube.resources import PODS, Resource, resource_of
 from etcd_operator.core.budget import KIB, MIB, Budget, BudgetError, parse_json
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
@@ -390,6 +390,19 @@ class Kube:
             return False
         return True
 
+    async def recent_log(
+        self, namespace: str, pod: str, container: str, *, seconds: int, lines: int, max_bytes: int
+    ) -> bytes:
+        """Return the last `lines` that a container logged within `seconds`, which the kubelet measures.
+
+        Raises:
+            TooLarge: The server sent more than `max_bytes`.
+        """
+        query = {"container": container, "sinceSeconds": seconds, "tailLines": lines, "limitBytes": max_bytes}
+        path = PODS.path(namespace, pod, "log")
+        options = {name: str(value) for name, value in query.items()}
+        return await self._request("get", "GET", path, bytes, query=options, accept="*/*", max_bytes=max_bytes)
+
     async def served_kinds(self, group: str, version: str) -> frozenset[str]:
         """Return the kinds that the API server serves in a group version, or an empty set if it is unknown."""
         try:
@@ -418,12 +431,14 @@ class Kube:
         content_type: str = "application/json",
         accept: str | None = None,
         repeatable: bool = True,
+        max_bytes: int | None = None,
     ) -> T:
         """Send a request, with retries where they are safe, and decode the response. Raises `KubeError`."""
         url = self._connection.server + path + (f"?{urlencode(query)}" if query else "")
         request = f"{method} {path}"
         headers = {"Accept": accept or "application/json", "Content-Type": content_type, "User-Agent": MANAGER}
         delays = iter(self._retry_delays)
+        max_bytes = max_bytes or (UNTRUSTED_BUDGET.max_bytes if self._connection.untrusted else MAX_RESPONSE_BYTES)
         reloaded = False
         while True:
             if self._limiter is not None:
@@ -432,7 +447,9 @@ class Kube:
             if method != "GET" and not self.may_write():
                 raise Fenced(request)
             try:
-                return await self._attempt(verb, method, url, decode, request=request, headers=headers, body=body)
+                return await self._attempt(
+                    verb, method, url, decode, request=request, headers=headers, body=body, max_bytes=max_bytes
+                )
             except KubeError as error:
                 if error.status == 401 and not reloaded:
                     reloaded = True
@@ -453,6 +470,7 @@ class Kube:
         request: str,
         headers: Mapping[str, str],
         body: Any,
+        max_bytes: int,
     ) -> T:
         started = monotonic()
         code = "none"
@@ -465,9 +483,7 @@ class Kube:
                 _request_timeout=self._timeout,
             )
             untrusted = self._connection.untrusted
-            content = await read_body(
-                response.response, UNTRUSTED_BUDGET.max_bytes if untrusted else MAX_RESPONSE_BYTES
-            )
+            content = await read_body(response.response, max_bytes)
             if (date := _parse_date_header(response.headers.get("Date"))) is not None:
                 self._clock_sample = date, monotonic()
             code = str(response.status)

@@ -2,31 +2,35 @@
 
 import random
 from collections import deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
 
 import structlog
 
+from etcd_operator.api.binding import ApiServerBindingStatus
 from etcd_operator.clients.kube.domain import cluster_domain
-from etcd_operator.clients.kube.errors import Forbidden, Invalid, NotFound
+from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError, NotFound, Unavailable
 from etcd_operator.clients.kube.metadata import ensure_finalizer
-from etcd_operator.controllers.binding.execute import FINALIZER, Executor, SecretConflictError, is_secret_copy_current
+from etcd_operator.controllers.binding.execute import Executor, SecretConflictError, is_secret_copy_current
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.observe.destinations import Destinations
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.plan import kubeadm, rules
+from etcd_operator.controllers.binding.plan import kubeadm, migration, rules
 from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
 from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent, Wait
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
 from etcd_operator.controllers.binding.plan.messages import target_name
+from etcd_operator.controllers.binding.plan.migration import MigrationPlan
 from etcd_operator.controllers.binding.plan.steady_state import is_steady
+from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation, manager_of_arguments
-from etcd_operator.controllers.binding.status import build_status, has_changed
+from etcd_operator.controllers.binding.status import build_migration_status, build_status, has_changed
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
-from etcd_operator.core.kube.conditions import transition_events
+from etcd_operator.core.kube.conditions import Event, transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem
@@ -49,6 +53,10 @@ COMPARISON_TTL_SECONDS = 60.0
 #: How long to retry Forbidden errors from the target cluster during deletion. Each step restarts an API server, and an
 #: API server that has just started has not loaded its RBAC rules yet.
 FORBIDDEN_GRACE_SECONDS = 120.0
+#: How long the agents or API servers of a migration may fail to respond before ReadyForCutover becomes False.
+SILENCE_GRACE_SECONDS = 10.0
+#: How long a deletion waits to delete the agents of a migration. Those that remain never switch.
+WITHDRAWAL_TIMEOUT = timedelta(minutes=10)
 #: Tells the user how to unblock a deletion.
 _RETAIN_HINT = "To delete the binding without reverting, set spec.deletionPolicy to Retain."
 #: After this many drift corrections within the window, the operator reports a conflict instead of correcting again.
@@ -76,6 +84,8 @@ class BindingMemory(Memory):
     comparison: tuple[float, bool, Comparison | None] = (0.0, False, None)
     #: When the target cluster of the terminating binding started to return Forbidden.
     forbidden_since: float | None = None
+    #: Since when an agent or the API server of a migration has not responded.
+    silent_since: float | None = None
 
     def record_correction(self, node: str, actor: str, now: float) -> None:
         self.corrections.setdefault(node, deque(maxlen=MAX_DRIFT_CORRECTIONS)).append((now, actor))
@@ -105,7 +115,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     async def sync_cached(self, memory: BindingMemory, raw: Manifest) -> Result | None:
         """Finish without further reads if the binding is steady or blocked, and its status already says so."""
-        if memory.needs_live_read:
+        if memory.needs_live_read or "migration" in KubeObject(raw).spec:
             return None
         observed = await self._observer.observe(raw, self._clock.now(), refresh=False)
         desired = client_config.desired_client_config(observed)
@@ -121,6 +131,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
     async def sync(self, memory: BindingMemory, raw: Manifest) -> Result:
         observed = await self._observer.observe(raw, self._clock.now())
         desired = client_config.desired_client_config(observed)
+        if observed.binding.spec.migration is not None:
+            return await self._sync_migration(memory, observed, desired)
         outcome: Outcome = rules.find_problem(observed, desired)
         memory.needs_live_read = outcome is None
         if outcome is None and desired is not None:
@@ -133,21 +145,94 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
         """Keep a Bound condition that is False. Its reason can be the only record of a check that blocks the change."""
-        return ("Ready",) if KubeObject(raw).condition("Bound").status == "False" else self.live_conditions
+        binding = KubeObject(raw)
+        types = ("Ready",) if binding.condition("Bound").status == "False" else self.live_conditions
+        return (*types, "ReadyForCutover") if "migration" in binding.spec else types
+
+    async def _sync_migration(
+        self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None
+    ) -> Result:
+        now = self._clock.monotonic()
+        silent_since = now if memory.silent_since is None else memory.silent_since
+        plan = migration.plan_migration(observed, desired, is_overdue=now - silent_since >= SILENCE_GRACE_SECONDS)
+        memory.silent_since = silent_since if plan.is_silent else None
+        memory.needs_live_read = True
+        needs_finalizer = observed.is_standby or migration.plan_withdrawal(observed) != ()
+        if await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer):
+            return Result(requeue_after=0.0)
+        try:
+            await self._execute_migration(observed, desired, plan)
+        except (Forbidden, Invalid) as error:
+            plan = replace(plan, problem=_rejected(error))
+        except Unavailable as error:  # An API server that uses the fenced etcd received the request.
+            log.info("binding.write_failed", error=str(error))
+        if migration.has_opened(observed):
+            # A load balancer keeps a connection on its API server, which may never leave the fenced etcd.
+            await self.release(memory)
+        await self._publish(memory, observed, build_migration_status(observed, desired, plan))
+        if observed.is_standby or plan.steps:
+            return Result(requeue_after=ROLLOUT_POLL_SECONDS)
+        return self._next_poll(memory, observed, plan.problem or plan.wait, is_rolling_out=False)
+
+    async def _execute_migration(
+        self, observed: Observation, desired: EtcdClientConfig | None, plan: MigrationPlan
+    ) -> None:
+        for step in plan.steps:
+            if not isinstance(step, StartAgent):
+                await self._executor.execute(observed, step)
+            elif desired is not None and _is_claim_published(observed, desired):
+                await self._executor.execute(observed, step)
+                message = f"Started an agent on node {step.node} that waits for the cutover."
+                self._events.emit(observed.raw, "Normal", "ConfiguringNode", message)
+        # Do not wait for a node that is down. Until this write, kubeadm join would add a member to the fenced etcd.
+        if plan.has_switched and desired is not None:
+            patch = kubeadm_config_patch(observed.kubeadm_config, desired, observed.identity)
+            if patch is not None:
+                await self._executor.patch_kubeadm_config(observed, patch)
+
+    async def _withdraw_agents(self, observed: Observation) -> bool:
+        """Delete the waiting agents of a terminating binding. Return whether the deletion can continue."""
+        steps = migration.plan_withdrawal(observed)
+        problem = observed.unreachable or check_cluster_uid(observed, None)
+        if steps is not None and problem is None:
+            try:
+                for step in steps:
+                    await self._executor.execute(observed, step)
+            except (Forbidden, Invalid, Unavailable) as error:
+                problem = replace(_rejected(error), transient=isinstance(error, Unavailable))
+            else:
+                return True
+        may_recover = problem is None or (problem.transient and problem.reason != Reason.KUBECONFIG_NOT_FOUND)
+        deleted_at = observed.binding.metadata.deletion_timestamp or observed.at
+        if may_recover and observed.at - deleted_at < WITHDRAWAL_TIMEOUT:
+            return False
+        cause = problem.message if problem else "The EtcdCluster is still fenced."
+        message = (
+            f"Cannot delete the node agents. {cause} If the migration was aborted, delete the pods and Secrets"
+            " kube-system/external-etcd-NODE in the target cluster."
+        )
+        self._events.emit(observed.raw, "Warning", "RevertFailed", message)
+        return True
 
     async def _report(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, outcome: Outcome
     ) -> Result:
-        reference = observed.binding.spec.cluster_ref
-        self._set_dependencies(memory, Key("EtcdCluster", reference.namespace or memory.key.namespace, reference.name))
         if isinstance(outcome, Wait):
             status = build_status(observed, desired, None, pending=outcome is _CONTINUE, note=outcome.message)
         else:
             status = build_status(observed, desired, outcome)
+        await self._publish(memory, observed, status)
+        return self._next_poll(memory, observed, outcome, is_rolling_out=status.phase == "RollingOut")
+
+    async def _publish(self, memory: BindingMemory, observed: Observation, status: ApiServerBindingStatus) -> None:
+        reference = observed.binding.spec.cluster_ref
+        self._set_dependencies(memory, Key("EtcdCluster", reference.namespace or memory.key.namespace, reference.name))
         before = observed.binding.status.conditions
         events = transition_events(before, status.conditions, "Bound", warning=status.phase == "Degraded")
+        if status.stacked_etcd != observed.binding.status.stacked_etcd:
+            message = "No node runs a stacked etcd any more. The data directories are kept."
+            events.append(Event(type="Normal", reason="StackedEtcdRetired", message=message))
         await self._write_status(memory.key, observed.raw, status, events, is_due=has_changed(status, observed))
-        return self._next_poll(memory, observed, outcome, is_rolling_out=status.phase == "RollingOut")
 
     async def _configure(self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig) -> Outcome:
         try:
@@ -160,7 +245,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         except SecretConflictError as error:
             return Problem(reason=Reason.NAME_CONFLICT, message=str(error))
         except (Forbidden, Invalid) as error:
-            return Problem(reason=Reason.REQUEST_REJECTED, message=f"Kubernetes rejected a write ({error.message}).")
+            return _rejected(error)
 
     async def _configure_workload(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig
@@ -208,9 +293,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         node = "" if isinstance(step, DeleteAgentSecret) else step.node
         if node and (contender := self._competing_writer(memory, node)):
             return rules.contention_problem(observed, contender)
-        published = observed.binding.status
-        is_uid_published = observed.control_plane and published.cluster_uid == observed.control_plane.uid
-        if is_uid_published and published.arguments == desired.arguments:
+        if _is_claim_published(observed, desired):
             await self._executor.execute(observed, step)
             self._record_node_step(memory, observed, desired, step)
         return _CONTINUE
@@ -235,10 +318,15 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         return comparison
 
     async def finalize(self, memory: BindingMemory, raw: Manifest) -> Result:
-        """Revert the API server's arguments if `spec.deletionPolicy` is Revert, then remove the finalizer."""
+        """Revert the API server's arguments if `spec.deletionPolicy` is Revert, then remove the finalizer.
+
+        A binding of a migration deletes its waiting agents instead.
+        """
         observed = await self._observer.observe(raw, self._clock.now())
         if FINALIZER not in observed.binding.metadata.finalizers:
             return Result()
+        if observed.binding.spec.migration is not None and not await self._withdraw_agents(observed):
+            return Result(requeue_after=ROLLOUT_POLL_SECONDS)
         try:
             if observed.binding.spec.deletion_policy == "Revert":
                 if observed.binding.spec.target.kubeadm and not await self._revert_nodes(memory, observed):
@@ -351,6 +439,17 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             return self._retry_blocked(memory, ROLLOUT_POLL_SECONDS)
         interval = max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_BINDING * len(self._memories))
         return Result(requeue_after=interval * random.uniform(0.8, 1.0), priority=Priority.BACKGROUND)
+
+
+def _rejected(error: KubeError) -> Problem:
+    return Problem(reason=Reason.REQUEST_REJECTED, message=f"Kubernetes rejected a write ({error.message}).")
+
+
+def _is_claim_published(observed: Observation, desired: EtcdClientConfig) -> bool:
+    """Return whether the status names the target cluster and the arguments, which must precede any change of a node."""
+    published = observed.binding.status
+    is_uid_published = observed.control_plane is not None and published.cluster_uid == observed.control_plane.uid
+    return is_uid_published and published.arguments == desired.arguments
 
 
 def _has_nothing_to_write(observed: Observation, desired: EtcdClientConfig) -> bool:

@@ -16,8 +16,6 @@ from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER, Mani
 from etcd_operator.core.kube.secrets import with_secret_type
 from etcd_operator.core.kube.views import KubeObject
 
-#: Blocks deletion until the API server's original arguments are restored (`spec.deletionPolicy: Revert`).
-FINALIZER = f"{GROUP}/binding"
 #: Annotation on a client Secret copy: the name of its binding.
 COPY_BINDING_ANNOTATION = f"{GROUP}/binding"
 #: Annotation on a client Secret copy: the source EtcdCluster as namespace/name.

@@ -13,11 +13,16 @@ from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, 
 from etcd_operator.core.helper.settings import apply_settings, settings_digest
 from etcd_operator.core.kube.names import GROUP, SETTINGS_DIGEST, Manifest
 
+#: Blocks deletion until the API server's original arguments are restored (`spec.deletionPolicy: Revert`), or until the
+#: waiting agents of a migration are deleted.
+FINALIZER = f"{GROUP}/binding"
 KUBE_SYSTEM = "kube-system"
 AGENT_LABELS = purpose_labels(Purpose.NODE_AGENT)
 CONTAINER = "agent"
 #: Agent pod annotation with the requested image. An admission webhook may rewrite the image in the container spec.
 AGENT_IMAGE_ANNOTATION = f"{GROUP}/image"
+#: Annotation of an agent pod that waits for a migration: the fence ID of the attempt.
+AGENT_FENCE_ANNOTATION = f"{GROUP}/fence"
 
 _TASK_DIR = "/task"
 
@@ -55,6 +60,10 @@ def agent_pod(
     }
     if bound_by := task.annotations.get(BOUND_BY):
         annotations[BOUND_BY] = bound_by
+    capabilities = ["CHOWN", "DAC_OVERRIDE", "FOWNER"]
+    if task.cutover is not None:
+        annotations[AGENT_FENCE_ANNOTATION] = task.cutover.fence_id
+        capabilities.append("KILL")  # The old API server may run as another user.
     metadata = {"name": agent_name(node), "namespace": KUBE_SYSTEM, "annotations": annotations}
     spec = {
         "nodeName": node,
@@ -69,11 +78,12 @@ def agent_pod(
             {"name": "task", "secret": {"secretName": agent_name(node), "defaultMode": 0o400}},
         ],
     }
-    pod = helper_pod(Purpose.NODE_AGENT, digest, metadata=metadata, spec=spec, containers=[_container(image, digest)])
+    container = _container(image, digest, capabilities)
+    pod = helper_pod(Purpose.NODE_AGENT, digest, metadata=metadata, spec=spec, containers=[container])
     return apply_settings(pod, settings)
 
 
-def _container(image: str, digest: str) -> Manifest:
+def _container(image: str, digest: str, capabilities: list[str]) -> Manifest:
     return agent_container(
         CONTAINER,
         image,
@@ -84,7 +94,7 @@ def _container(image: str, digest: str) -> Manifest:
             "runAsNonRoot": False,
             "allowPrivilegeEscalation": False,
             "readOnlyRootFilesystem": True,
-            "capabilities": {"drop": ["ALL"], "add": ["CHOWN", "DAC_OVERRIDE", "FOWNER"]},
+            "capabilities": {"drop": ["ALL"], "add": capabilities},
             "seccompProfile": {"type": "RuntimeDefault"},
         },
         volumeMounts=[

@@ -3,12 +3,20 @@
 A condition keeps its transition time while its status is unchanged.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
-from etcd_operator.api.binding import ApiServerBindingStatus, BindingPhase, InstanceStatus
+from etcd_operator.api.binding import (
+    ApiServerBindingStatus,
+    BindingMigrationStatus,
+    BindingPhase,
+    InstanceStatus,
+    MigrationNodeStatus,
+)
+from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
+from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
 from etcd_operator.controllers.binding.plan.rules import holds_prefix_claim
 from etcd_operator.controllers.binding.state.client_config import (
     CA_DIGEST_ANNOTATION,
@@ -92,10 +100,74 @@ def build_status(
         note: A message about the control plane node that the rollout is waiting for, or "".
     """
     previous = observed.binding.status
-    by_name = sorted(observed.pods, key=lambda pod: pod.name)
-    pods = tuple(_instance(observed, pod, desired) for pod in by_name if not pod.is_terminating)
+    pods = _instances(observed, desired)
     report = _evaluate(observed, desired, problem, pods, pending=pending, note=note)
     converged = report.phase == "Bound" and not note
+    status = _status(observed, desired, problem, pods, report, _condition_states(report))
+    is_retired = previous.stacked_etcd is not None or (converged and is_retirement_due(observed))
+    return status.model_copy(
+        update={
+            "certificate_digest": _certificate(observed) if converged else previous.certificate_digest,
+            "stacked_etcd": "Retired" if is_retired else None,
+        }
+    )
+
+
+def build_migration_status(
+    observed: Observation, desired: EtcdClientConfig | None, plan: MigrationPlan
+) -> ApiServerBindingStatus:
+    """Build the status of a binding that has `spec.migration`.
+
+    Only the Standby stage publishes arguments. They claim the prefix, and keep a CA rotation from finishing.
+    """
+    pods = _instances(observed, desired)
+    ready_for_cutover = _ready_for_cutover(observed, plan)
+    reason, message = ready_for_cutover.reason, ready_for_cutover.message
+    if plan.problem is not None:
+        report = _Report("Pending" if plan.problem.transient else "Degraded", "False", reason, message)
+    elif observed.is_standby and has_opened(observed):
+        detail = plan.wait.message if plan.wait else ""
+        message = sentences(f"The API servers are switching to {cluster_name(observed)}.", detail)
+        report = _Report("RollingOut", "False", Reason.ROLLING_OUT, message)
+    else:
+        report = _Report("Pending", "False", reason, message)
+    states = (*_condition_states(report), ready_for_cutover)
+    status = _status(observed, desired, plan.problem, pods, report, states)
+    published: tuple[str, ...] = ()
+    if observed.is_standby:
+        published = desired.arguments if desired and not (plan.problem or plan.is_silent) else ()
+        published = published or observed.binding.status.arguments
+    migration = BindingMigrationStatus(
+        switched=set(plan.nodes.values()) == {"Switched"},
+        nodes=tuple(MigrationNodeStatus(name=name, state=state) for name, state in plan.nodes.items()),
+    )
+    return status.model_copy(update={"arguments": published, "migration": migration})
+
+
+def _ready_for_cutover(observed: Observation, plan: MigrationPlan) -> ConditionState:
+    if cause := plan.problem or plan.wait:
+        return ConditionState("ReadyForCutover", "False" if plan.problem else "Unknown", cause.reason, cause.message)
+    assert observed.binding.spec.migration is not None
+    state = "Every node has an agent" if observed.is_standby else "The control plane passed the checks"
+    message = f"{state}. The API servers switch at the cutover of EtcdMigration {observed.binding.spec.migration.name}."
+    return ConditionState("ReadyForCutover", "True", Reason.WAITING_FOR_CUTOVER, message)
+
+
+def _instances(observed: Observation, desired: EtcdClientConfig | None) -> tuple[InstanceStatus, ...]:
+    by_name = sorted(observed.pods, key=lambda pod: pod.name)
+    return tuple(_instance(observed, pod, desired) for pod in by_name if not pod.is_terminating)
+
+
+def _status(
+    observed: Observation,
+    desired: EtcdClientConfig | None,
+    problem: Problem | None,
+    pods: tuple[InstanceStatus, ...],
+    report: _Report,
+    states: Iterable[ConditionState],
+) -> ApiServerBindingStatus:
+    """Build the fields that every binding has."""
+    previous = observed.binding.status
     ready, total = _count_instances(observed, pods)
     return ApiServerBindingStatus(
         observed_generation=observed.binding.metadata.generation,
@@ -105,12 +177,12 @@ def build_status(
         ready_instances=None if observed.workload is None and observed.control_plane is None else f"{ready}/{total}",
         secret_name=desired.secret if desired else None,
         ca_bundle_digest=desired.ca_digest if desired and report.bound == "True" else previous.ca_bundle_digest,
-        certificate_digest=_certificate(observed) if converged else previous.certificate_digest,
+        certificate_digest=previous.certificate_digest,
         cluster_uid=_cluster_uid(observed, problem),
         arguments=_arguments(observed, desired, problem),
         instances=pods,
         conditions=conditions(
-            _condition_states(report),
+            states,
             previous.conditions,
             generation=observed.binding.metadata.generation,
             at=observed.at,

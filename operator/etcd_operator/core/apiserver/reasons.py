@@ -11,6 +11,8 @@ class Reason(StrEnum):
     ROLLING_OUT = "RollingOut"
     BOUND = "Bound"
     MANUAL = "Manual"
+    AGENTS_STARTING = "AgentsStarting"
+    WAITING_FOR_CUTOVER = "WaitingForCutover"
     AS_EXPECTED = "AsExpected"
 
     # The EtcdCluster cannot be used.
@@ -65,6 +67,15 @@ class Reason(StrEnum):
     FILES_UNREADABLE = "FilesUnreadable"
     API_SERVER_NOT_READY = "ApiServerNotReady"
     ROLLBACK_FAILED = "RollbackFailed"
+    ORIGINAL_ETCD_RETIRED = "OriginalEtcdRetired"
+
+    # The control plane is not ready for the cutover of a migration.
+    PREFIX_MISMATCH = "PrefixMismatch"
+    ALREADY_BOUND = "AlreadyBound"
+    AGENT_MISSING = "AgentMissing"
+    AGENT_NOT_RESPONDING = "AgentNotResponding"
+    SETTINGS_CHANGED = "SettingsChanged"
+    FENCE_UNCONFIRMED = "FenceUnconfirmed"
 
 
 #: The reasons whose messages include the revisions of both etcd clusters.

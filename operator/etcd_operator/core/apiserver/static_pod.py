@@ -99,6 +99,12 @@ def container(pod: Manifest, name: str) -> Manifest:
     return result
 
 
+def command(pod: Manifest, name: str) -> list[str]:
+    """Return the command line of the named container. Raises `ManifestError`."""
+    api_server = container(pod, name)
+    return [str(word) for word in (*(api_server.get("command") or ()), *(api_server.get("args") or ()))]
+
+
 def apply_task(pod: Manifest, task: Task) -> Manifest:
     """Return the pod with the task's flags and annotations, or the same object if nothing changes.
 

@@ -3,6 +3,7 @@
 import hashlib
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator
@@ -49,6 +50,38 @@ class TaskInvalidError(Exception):
     """The task cannot be executed. The message contains none of the task's values."""
 
 
+class Cutover(_Message):
+    """Makes the agent wait until a migration opens the target.
+
+    Attributes:
+        fence_id: The fence that the current etcd must have at the switch, in hex.
+        source_cluster_id: Cluster ID of the current etcd, in hex.
+        cluster_uid: UID of the kube-system namespace, by which the agent recognizes the copy.
+    """
+
+    fence_id: Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
+    source_cluster_id: str
+    cluster_uid: Annotated[str, Field(min_length=1)]
+
+
+class Heartbeat(_Message):
+    """A line in the log of an agent that has a `Cutover`. A fenced cluster cannot update the status of a pod.
+
+    `problem` says why the agent does not switch although the target has opened, or is "".
+    """
+
+    state: Literal["Waiting", "Switching"]
+    problem: Annotated[str, Field(max_length=256)] = ""
+
+    @classmethod
+    def last_in(cls, log: bytes) -> Self | None:
+        """Return the last heartbeat in a log, or None. Other lines are ignored."""
+        for line in reversed(log.splitlines()):
+            with suppress(ValidationError):
+                return cls.model_validate_json(line)
+        return None
+
+
 class Task(_Message):
     """Desired etcd settings of a node's static pod.
 
@@ -61,6 +94,8 @@ class Task(_Message):
         verify_target: Require the target endpoints to respond, report that cluster ID, and have the same data.
         require_same_etcd: Require the target endpoints to belong to the current etcd, which other API servers use.
         ready_timeout_seconds: Seconds to wait for the API server to become ready.
+        cutover: Wait for a migration instead of comparing the data, and never roll back.
+        retire_stacked_etcd: Stop the node's etcd static pod once the API server is ready.
     """
 
     container: str = PROGRAM
@@ -73,6 +108,8 @@ class Task(_Message):
     verify_target: bool = True
     require_same_etcd: bool = False
     ready_timeout_seconds: Annotated[float, Field(gt=0)] = 180.0
+    cutover: Cutover | None = None
+    retire_stacked_etcd: bool = False
 
     @field_validator("flags")
     @classmethod
@@ -85,7 +122,8 @@ class Task(_Message):
         """Hash the desired settings and certificate files. The previous and original flags are excluded."""
         annotations = {name: value for name, value in self.annotations.items() if name != ORIGINAL_ARGUMENTS_ANNOTATION}
         file_hashes = {name: hashlib.sha256(value).hexdigest() for name, value in files.items()}
-        payload = json.dumps([self.flags, annotations, self.container, file_hashes], sort_keys=True)
+        actions = self.model_dump(include={"cutover", "retire_stacked_etcd"})
+        payload = json.dumps([self.flags, annotations, self.container, file_hashes, actions], sort_keys=True)
         return hashlib.sha256(payload.encode()).hexdigest()[:16]
 
     @classmethod
@@ -102,7 +140,7 @@ class Result(_Message):
     """Outcome of one run of the node agent.
 
     Attributes:
-        result: "Applied" if the API server is ready with a new manifest, "Unchanged" if the manifest was left in place,
+        result: "Applied" if the new manifest is in place, "Unchanged" if the manifest was left in place,
             "RolledBack" if the previous manifest was restored, or "Refused" if the change was not made.
         reason: "" on success.
     """

@@ -5,7 +5,7 @@ Each binding's client is cached until its kubeconfig changes.
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -19,11 +19,19 @@ from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Un
 from etcd_operator.clients.kube.kubeconfig import KubeconfigError
 from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, NODES, PODS, SECRETS, Resource
 from etcd_operator.controllers.binding.observe.guest_objects import InvalidObjectError, known_fields
-from etcd_operator.controllers.binding.resources import AGENT_LABELS, KUBE_SYSTEM, agent_name
+from etcd_operator.controllers.binding.resources import (
+    AGENT_FENCE_ANNOTATION,
+    AGENT_LABELS,
+    CONTAINER,
+    KUBE_SYSTEM,
+    agent_name,
+)
 from etcd_operator.controllers.binding.state.observation import ControlPlane, ControlPlaneNode
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import MANIFEST_BUDGET
-from etcd_operator.core.budget import BudgetError, check_yaml
+from etcd_operator.core.apiserver.task import Heartbeat
+from etcd_operator.core.budget import KIB, BudgetError, check_yaml
+from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret
 from etcd_operator.core.networks import ALL_NETWORKS, Network, is_allowed_address
@@ -41,6 +49,12 @@ _KUBEADM_CONFIG_MAP = "kubeadm-config"
 _REQUEST_TIMEOUT_SECONDS = 5.0
 #: For all requests of one observation, including all pages of its lists.
 READ_TIMEOUT_SECONDS = 15.0
+#: An agent logs several heartbeats in this time, even if etcd does not respond.
+_HEARTBEAT_MAX_AGE_SECONDS = 3
+#: The API server waits much longer for the kubelet of a node that is down.
+_HEARTBEAT_TIMEOUT_SECONDS = 3.0
+_HEARTBEAT_LOG_LINES = 5
+MAX_HEARTBEAT_LOG_BYTES = 4 * KIB
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +122,12 @@ class ControlPlanes:
             return kube
         try:
             async with asyncio.timeout(READ_TIMEOUT_SECONDS):
-                return await self._read(kube, target)
+                plane = await self._read(kube, target)
+                migration = binding.spec.migration
+                if migration is None or migration.stage != "Standby":
+                    return plane
+                nodes = await asyncio.gather(*(_with_heartbeat(kube, node) for node in plane.nodes))
+                return replace(plane, nodes=tuple(nodes))
         except TimeoutError:
             message = f"Cannot read the target cluster within {READ_TIMEOUT_SECONDS:.0f} seconds."
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
@@ -164,6 +183,27 @@ class ControlPlanes:
             except Forbidden as error:
                 log.info("control_plane.host_unknown", error=error.message)
         return self._cached_host_uid
+
+
+async def _with_heartbeat(kube: Kube, node: ControlPlaneNode) -> ControlPlaneNode:
+    """Read the log of a waiting agent. The kubelet answers this request, so it works in a fenced cluster."""
+    agent = node.agent
+    if agent is None or has_finished(agent) or AGENT_FENCE_ANNOTATION not in agent.annotations:
+        return node
+    try:
+        async with asyncio.timeout(_HEARTBEAT_TIMEOUT_SECONDS):
+            text = await kube.recent_log(
+                KUBE_SYSTEM,
+                agent.name,
+                CONTAINER,
+                seconds=_HEARTBEAT_MAX_AGE_SECONDS,
+                lines=_HEARTBEAT_LOG_LINES,
+                max_bytes=MAX_HEARTBEAT_LOG_BYTES,
+            )
+    except (KubeError, TimeoutError) as error:
+        log.info("control_plane.log_unreadable", node=node.name, error=str(error) or "timed out")
+        return node
+    return replace(node, heartbeat=Heartbeat.last_in(text))
 
 
 def _cause(error: KubeError) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name
+from etcd_operator.controllers.binding.plan.messages import MIGRATION_HINT, cluster_name, target_name
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
@@ -26,7 +26,7 @@ def api_server_containers(observed: Observation) -> Iterator[tuple[str, Manifest
 def check_etcd_exposed(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Require an external address. Nodes cannot resolve Service names, and other clusters cannot reach cluster IPs."""
     cluster = observed.cluster
-    if desired is not None or observed.binding.spec.target.kubeadm is None or cluster is None:
+    if observed.binding.spec.target.kubeadm is None or cluster is None or client_config.desired_servers(observed):
         return None
     uses_members = observed.binding.spec.endpoints == "Members"
     if uses_members and cluster.spec.access.member_exposure == "Internal":
@@ -79,8 +79,7 @@ def check_split_brain(observed: Observation, desired: EtcdClientConfig | None) -
             return Problem(
                 reason=Reason.SPLIT_BRAIN_RISK,
                 message=f"The API server on {location} uses another etcd ({servers}), so the control plane would write"
-                " to two etcd clusters. Stop all API servers, copy their data to the EtcdCluster, and start them with"
-                " the addresses in its status.endpoints.external. Then unset spec.acceptDifferentData.",
+                f" to two etcd clusters. {MIGRATION_HINT}",
             )
     return None
 

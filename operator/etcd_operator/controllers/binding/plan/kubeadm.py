@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan.kubeadm_config import original_flags
-from etcd_operator.controllers.binding.plan.messages import waiting_reason
+from etcd_operator.controllers.binding.plan.messages import MIGRATION_HINT, waiting_reason
 from etcd_operator.controllers.binding.resources import (
     AGENT_IMAGE_ANNOTATION,
     CONTAINER,
@@ -96,10 +96,20 @@ NodeStep = AgentStep | Wait | Problem
 
 def plan_node_step(observed: Observation, desired: EtcdClientConfig) -> NodeStep | None:
     """Return the next step to configure the nodes, or None when done. Raises `UnreadableArgumentsError`."""
-    files = (
-        {name: observed.client_secret_data[name] for name in TLS_FILES_BY_FLAG.values()} if desired.ca_digest else {}
+    tasks = {node.name: build_task(observed, node, desired) for node in observed.nodes}
+    return _next_step(observed, tasks, certificate_files(observed, desired))
+
+
+def certificate_files(observed: Observation, desired: EtcdClientConfig) -> dict[str, bytes]:
+    """Return the files that an agent writes, by name. There are none without TLS."""
+    return {name: observed.client_secret_data[name] for name in TLS_FILES_BY_FLAG.values()} if desired.ca_digest else {}
+
+
+def is_retirement_due(observed: Observation) -> bool:
+    """Return whether the stacked etcd must stop. All nodes need it until the last API server has left it."""
+    return observed.binding.spec.stacked_etcd == "Retire" and all(
+        uses_cluster(observed, node) for node in observed.nodes
     )
-    return _next_step(observed, {node.name: _build_task(observed, node, desired) for node in observed.nodes}, files)
 
 
 def plan_revert_step(observed: Observation) -> NodeStep | None:
@@ -121,7 +131,7 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
             observed_flags=node.flags,
             verify_target=False,
             require_same_etcd=len(_api_server_health(observed)) > 1,
-            ready_timeout_seconds=_readiness_timeout(observed).total_seconds(),
+            ready_timeout_seconds=readiness_timeout(observed).total_seconds(),
         )
         for node in observed.nodes
         if node.name in originals and not _is_reverted(observed, node, originals[node.name])
@@ -140,7 +150,7 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
 
 def _has_just_finished(observed: Observation, pod: Pod) -> bool:
     """Return whether the agent finished so recently that the mirror pod may not show its change yet."""
-    return has_finished(pod) and observed.at - _finished_at(pod) < _MIRROR_POD_LAG
+    return has_finished(pod) and observed.at - finished_at(pod) < _MIRROR_POD_LAG
 
 
 def _original_flags_by_node(observed: Observation) -> dict[str, dict[str, str | None]]:
@@ -149,7 +159,7 @@ def _original_flags_by_node(observed: Observation) -> dict[str, dict[str, str | 
     annotated_nodes = [node for node in observed.nodes if node.annotations.get(BOUND_BY) == observed.identity]
     if not annotated_nodes and original_flags(observed.kubeadm_config, observed.identity) is None:
         return {}
-    affected_nodes = [node for node in observed.nodes if node in annotated_nodes or _uses_cluster(observed, node)]
+    affected_nodes = [node for node in observed.nodes if node in annotated_nodes or uses_cluster(observed, node)]
     return {node.name: parse_original_flags(_original_flags_json(observed, node, names)) for node in affected_nodes}
 
 
@@ -158,7 +168,8 @@ def _is_reverted(observed: Observation, node: ControlPlaneNode, original: Mappin
     return node.has_flags(original) and node.annotations.get(BOUND_BY) != observed.identity
 
 
-def _build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClientConfig) -> Task:
+def build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClientConfig) -> Task:
+    """Build the task that gives a node the desired settings. Raises `UnreadableArgumentsError`."""
     assert observed.cluster is not None
     flags, original = track_flags(desired.flags, node.flags, _original_flags_json(observed, node, list(desired.flags)))
     return Task(
@@ -172,7 +183,8 @@ def _build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClie
         known_endpoints=tuple(sorted(external_servers(observed.cluster))),
         cluster_id=observed.cluster.status.bootstrap.cluster_id if observed.cluster.status.bootstrap else "",
         accept_different_data=observed.binding.spec.accept_different_data,
-        ready_timeout_seconds=_readiness_timeout(observed).total_seconds(),
+        ready_timeout_seconds=readiness_timeout(observed).total_seconds(),
+        retire_stacked_etcd=is_retirement_due(observed),
     )
 
 
@@ -191,21 +203,21 @@ def _original_flags_json(observed: Observation, node: ControlPlaneNode, names: S
     if node.name in recorded:
         return recorded[node.name]
     flags = node.flags
-    if node.api_server is None or _uses_cluster(observed, node):
+    if node.api_server is None or uses_cluster(observed, node):
         if recorded:
             return next(iter(recorded.values()))
         flags = original_flags(observed.kubeadm_config, observed.identity) or flags
     return json.dumps({name: flags.get(name) for name in names}, sort_keys=True)
 
 
-def _uses_cluster(observed: Observation, node: ControlPlaneNode) -> bool:
+def uses_cluster(observed: Observation, node: ControlPlaneNode) -> bool:
     """Return whether the node's API server uses only endpoints of this EtcdCluster."""
     servers = split_servers(node.flags.get("etcd-servers", ""))
     cluster_servers = {*published_servers(observed), *(external_servers(observed.cluster) if observed.cluster else ())}
     return bool(servers) and set(servers) <= cluster_servers
 
 
-def _readiness_timeout(observed: Observation) -> timedelta:
+def readiness_timeout(observed: Observation) -> timedelta:
     target = observed.binding.spec.target.kubeadm
     assert target is not None
     return timedelta(seconds=target.ready_timeout.total_seconds())
@@ -231,7 +243,7 @@ def _next_step(observed: Observation, tasks: Mapping[str, Task], files: Mapping[
         has_arguments = task is not None and _has_arguments(observed, node, task)
         may_start = has_arguments or set(unhealthy) <= {node.name}
         step = _handle_agent(observed, node, node.agent, digest, may_start=may_start) if node.agent else None
-        is_current = has_arguments and node.agent is not None and _task_digest(node.agent) == digest
+        is_current = has_arguments and node.agent is not None and task_digest(node.agent) == digest
         if isinstance(step, Problem) and has_arguments:
             failed_renewals.append(step)
         elif step:
@@ -269,7 +281,7 @@ def _run_agent(observed: Observation, node: ControlPlaneNode, task: Task, files:
         return Problem(reason=Reason.INVALID_SPEC, message=sentences(*problems))
     if node.agent is None:
         return StartAgent(node=node.name, task=task, files=files)
-    ran_same_task = _task_digest(node.agent) == task.digest(files)
+    ran_same_task = task_digest(node.agent) == task.digest(files)
     if ran_same_task and _has_just_finished(observed, node.agent):
         return Wait(message=f"Waiting for node {node.name} to report its new API server pod.")
     return DeleteAgent(node=node.name, pod=node.agent, drifted=ran_same_task and not node.has_flags(task.flags))
@@ -295,14 +307,15 @@ def _handle_agent(
         return _handle_unfinished_agent(observed, node, pod, digest, may_start=may_start)
     if name in (observed.control_plane.secrets if observed.control_plane else ()):
         return DeleteAgentSecret(name=name)
-    result = _agent_result(pod)
+    result = agent_result(pod)
     if result.succeeded:
         return None
     is_accepted = result.reason in _DATA_REASONS and observed.binding.spec.accept_different_data
-    is_retry_due = observed.at - _finished_at(pod) >= _RETRY_DELAYS.get(result.reason, _DEFAULT_RETRY_DELAY)
-    if is_accepted or is_retry_due or _task_digest(pod) != digest:
+    is_retry_due = observed.at - finished_at(pod) >= _RETRY_DELAYS.get(result.reason, _DEFAULT_RETRY_DELAY)
+    if is_accepted or is_retry_due or task_digest(pod) != digest:
         return DeleteAgent(node=node.name, pod=pod)
-    message = f"Cannot update node {node.name}. {result.message}"
+    hint = MIGRATION_HINT if result.reason in _DATA_REASONS else ""
+    message = f"Cannot update node {node.name}. {result.message} {hint}".rstrip()
     return Problem(reason=result.reason, message=message, transient=result.reason == Reason.ENDPOINT_UNREACHABLE)
 
 
@@ -313,13 +326,13 @@ def _handle_unfinished_agent(
     name = agent_name(node.name)
     is_started = has_started(pod) or pod.phase != "Pending"
     image = pod.annotations.get(AGENT_IMAGE_ANNOTATION, observed.agent_image)
-    outdated = _task_digest(pod) != digest or observed.agent_image not in ("", image)
+    outdated = task_digest(pod) != digest or observed.agent_image not in ("", image)
     outdated |= has_outdated_settings(pod, observed.binding.spec.agent or HelperSpec())
     is_waiting = bool(waiting_reason(pod)) and pod.container(CONTAINER).running is None
     should_replace = outdated and (not is_started or is_waiting)
     if not pod.is_terminating and (should_replace or not (is_started or may_start)):
         return DeleteAgent(node=node.name, pod=pod)
-    timeout = _AGENT_BASE_TIMEOUT + 3 * _readiness_timeout(observed)
+    timeout = _AGENT_BASE_TIMEOUT + 3 * readiness_timeout(observed)
     if observed.at - pod.created_at > timeout:
         return Problem(
             reason=Reason.AGENT_STUCK,
@@ -337,12 +350,12 @@ def _has_arguments(observed: Observation, node: ControlPlaneNode, task: Task) ->
     return node.has_flags(task.flags) and same_ca and node.annotations.get(BOUND_BY) == observed.identity
 
 
-def _finished_at(pod: Pod) -> datetime:
+def finished_at(pod: Pod) -> datetime:
     terminated = pod.container(CONTAINER).terminated
     return terminated.finished_at if terminated and terminated.finished_at else pod.created_at
 
 
-def _agent_result(pod: Pod) -> Result:
+def agent_result(pod: Pod) -> Result:
     """Return the result of a finished agent. A missing or unreadable result counts as a failure."""
     status = helper_status(pod, CONTAINER)
     if isinstance(status, Succeeded):
@@ -353,5 +366,5 @@ def _agent_result(pod: Pod) -> Result:
     return Result(result="Refused", reason=Reason.AGENT_FAILED, message=message)
 
 
-def _task_digest(pod: Pod) -> str:
+def task_digest(pod: Pod) -> str:
     return task_of(pod, Purpose.NODE_AGENT)

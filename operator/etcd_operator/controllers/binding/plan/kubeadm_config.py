@@ -17,6 +17,7 @@ from etcd_operator.controllers.binding.state.client_config import (
 from etcd_operator.core.apiserver import static_pod
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX
 from etcd_operator.core.apiserver.static_pod import ManifestError
+from etcd_operator.core.apiserver.task import TLS_FILES_BY_FLAG
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 
@@ -48,6 +49,12 @@ def kubeadm_config_patch(config_map: Manifest, desired: EtcdClientConfig, identi
     saved_settings = map_annotations.get(ORIGINAL, original) if map_annotations.get(BOUND_BY) == identity else original
     after, saved_settings = _with_compaction(after, saved_settings, desired.flags.get(COMPACTION_FLAG))
     return None if after == before else _patch(config_map, after, saved_settings, identity)
+
+
+def overriding_flags(config_map: Manifest) -> list[str]:
+    """Return the flags in apiServer.extraArgs that would take precedence over the etcd section."""
+    config = _read(config_map) or {}
+    return [flag for flag in ("etcd-servers", *TLS_FILES_BY_FLAG) if _argument(config, flag) is not None]
 
 
 def _with_compaction(config: dict[str, Any], saved_settings: str, interval: str | None) -> tuple[dict[str, Any], str]:

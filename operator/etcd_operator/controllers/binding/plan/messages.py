@@ -5,6 +5,10 @@ from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.views import Pod
 
+MIGRATION_HINT = (
+    "To move the data of a kubeadm cluster, delete this binding and create an EtcdMigration with spec.kubeadm."
+)
+
 
 def target_name(binding: ApiServerBinding) -> str:
     """Return the target as kind/name, or "manual"."""

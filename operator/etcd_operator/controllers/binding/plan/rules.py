@@ -235,11 +235,13 @@ def _check_target_exists(observed: Observation, desired: EtcdClientConfig | None
 def _check_host_cluster(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if observed.binding.spec.allow_host_cluster:
         return None
+    is_migration = observed.binding.spec.migration is not None
     if unreadable_resource := _unreadable_host_resource(observed):
+        remedy = "" if is_migration else " To skip the check, set spec.allowHostCluster to true."
         return Problem(
             reason=Reason.HOST_CLUSTER,
             message="The target may be the API server of the operator's own cluster. The operator needs permission to"
-            f" read {unreadable_resource} to check this. To skip the check, set spec.allowHostCluster to true.",
+            f" read {unreadable_resource} to check this.{remedy}",
         )
     addresses = observed.host_addresses or frozenset()
     host_pods = [pod.name for pod in observed.pods if pod.ips & addresses]
@@ -247,11 +249,13 @@ def _check_host_cluster(observed: Observation, desired: EtcdClientConfig | None)
         host_pods = [pod.name for pod in observed.pods] if observed.control_plane.is_host else []
     if not host_pods:
         return None
+    remedy = "To accept this risk, set spec.allowHostCluster to true."
+    if is_migration:
+        remedy = "Migrate to an EtcdCluster in another Kubernetes cluster."
     return Problem(
         reason=Reason.HOST_CLUSTER,
         message=f"Pod {host_pods[0]} is an API server of the cluster that runs the operator and etcd. After an outage,"
-        " the API server and etcd would each need the other to start. To accept this risk, set spec.allowHostCluster"
-        " to true.",
+        f" the API server and etcd would each need the other to start. {remedy}",
     )
 
 

@@ -74,7 +74,7 @@ class EtcdClientConfig:
 
 def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
     """Return the desired configuration, or None until the EtcdCluster has published its endpoints and TLS files."""
-    servers = _servers(observed)
+    servers = desired_servers(observed)
     if not servers:
         return None
     encrypted = all(server.startswith("https://") for server in servers)
@@ -108,6 +108,15 @@ def secret_name(observed: Observation) -> str:
 def is_cross_namespace(observed: Observation) -> bool:
     """Return whether the EtcdCluster and the binding are in different namespaces."""
     return observed.binding.spec.cluster_ref.namespace not in (None, observed.binding.metadata.namespace)
+
+
+def desired_servers(observed: Observation) -> tuple[str, ...]:
+    """Return the URLs for --etcd-servers, or none until the EtcdCluster has published them.
+
+    Waiting agents keep theirs unless there is a new one. The cluster's status lacks addresses during a restore.
+    """
+    servers, published = _servers(observed), published_servers(observed)
+    return published if observed.is_standby and set(servers) <= set(published) else servers
 
 
 def _servers(observed: Observation) -> tuple[str, ...]:

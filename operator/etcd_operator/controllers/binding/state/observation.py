@@ -7,7 +7,7 @@ from datetime import datetime
 from etcd_operator.api.binding import ApiServerBinding, WorkloadTarget
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver import arguments
-from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY
+from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
 from etcd_operator.core.kube.names import MANAGER, Manifest, cluster_of_binding
 from etcd_operator.core.kube.views import Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
@@ -70,12 +70,14 @@ class ControlPlaneNode:
         ready: Whether the Node is Ready.
         api_server: The kube-apiserver mirror pod, if any.
         agent: The pod that is editing or last edited the kube-apiserver manifest, if any.
+        heartbeat: What the agent has logged in the last seconds. It is read only in the Standby stage of a migration.
     """
 
     name: str
     ready: bool
     api_server: Pod | None
     agent: Pod | None
+    heartbeat: Heartbeat | None = None
 
     @property
     def annotations(self) -> Mapping[str, str]:
@@ -159,6 +161,12 @@ class Observation:
     def is_confined(self) -> bool:
         """Whether the API server gets its own etcd user, which can use only the keys under its prefix."""
         return self.cluster is not None and self.cluster.spec.access_control.enabled
+
+    @property
+    def is_standby(self) -> bool:
+        """Whether a migration needs waiting agents on the nodes."""
+        migration = self.binding.spec.migration
+        return migration is not None and migration.stage == "Standby"
 
     @property
     def identity(self) -> str:

@@ -1,0 +1,335 @@
+"""Plans a binding that has `spec.migration`: the checks, the waiting agents, and the condition ReadyForCutover.
+
+The agents decide when to switch (`agent.apiserver.standby`), so the operator only starts and observes them. An agent of
+the current attempt is never replaced before an API server has switched. The status of the EtcdCluster can be out of
+date, and a fenced cluster could not start the replacement.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+
+from etcd_operator.api.binding import BindingMigration, MigrationNodeState
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.controllers.binding.plan import kubeadm, rules
+from etcd_operator.controllers.binding.plan.control_plane import api_server_containers, check_cluster_uid
+from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent
+from etcd_operator.controllers.binding.plan.kubeadm_config import overriding_flags
+from etcd_operator.controllers.binding.plan.messages import cluster_name, waiting_reason
+from etcd_operator.controllers.binding.resources import AGENT_FENCE_ANNOTATION, FINALIZER, agent_name
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
+from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation
+from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
+from etcd_operator.core.apiserver.reasons import Reason
+from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, Cutover, Task
+from etcd_operator.core.helper.settings import helper_problems
+from etcd_operator.core.helper.status import has_finished
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import Problem, sentences
+
+#: Delay before a failed agent is replaced after the target has opened. Its API server serves stale data meanwhile.
+_RETRY_DELAY = timedelta(seconds=30)
+#: An API server that is stopping or has not loaded its RBAC rules yet causes these.
+_INTERRUPTIONS = (Reason.API_SERVER_UNREACHABLE, Reason.KUBECONFIG_FORBIDDEN)
+_ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MigrationPlan:
+    """What to do for `spec.migration`, and what to report.
+
+    Attributes:
+        problem: Makes ReadyForCutover False.
+        wait: Makes ReadyForCutover Unknown if there is no problem.
+        is_silent: An agent or the API server that should respond did not.
+        nodes: The state of each node by name.
+        has_switched: At least one API server uses the EtcdCluster, which proves that it has opened.
+    """
+
+    steps: tuple[AgentStep, ...] = ()
+    problem: Problem | None = None
+    wait: Problem | None = None
+    is_silent: bool = False
+    nodes: Mapping[str, MigrationNodeState] = field(default_factory=dict)
+    has_switched: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _NodePlan:
+    state: MigrationNodeState
+    step: AgentStep | None = None
+    problem: Problem | None = None
+    wait: Problem | None = None
+    is_silent: bool = False
+
+
+def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, is_overdue: bool) -> MigrationPlan:
+    """Plan one reconcile. `is_overdue` means that earlier plans were silent for too long, so silence is a problem."""
+    migration = observed.binding.spec.migration
+    assert migration is not None
+    problem = rules.find_problem(observed, desired) or _find_problem(observed, migration)
+    if migration.stage == "Check":
+        plan = _report_problem(problem) if problem else MigrationPlan()
+        nodes: dict[str, MigrationNodeState] = {node.name: "Pending" for node in observed.nodes}
+        steps = None if check_cluster_uid(observed, desired) else plan_withdrawal(observed)
+        return replace(plan, steps=steps or (), nodes=nodes)
+    if problem is None:
+        assert desired is not None
+        return _plan_standby(observed, desired, migration, is_overdue=is_overdue)
+    if problem.reason in _INTERRUPTIONS:
+        problem = replace(problem, transient=True)
+        plan = MigrationPlan(problem=problem if is_overdue else None, wait=problem, is_silent=True)
+    else:
+        plan = _report_problem(problem)
+    return replace(plan, nodes=_previous_states(observed))
+
+
+def plan_withdrawal(observed: Observation) -> tuple[AgentStep, ...] | None:
+    """Return the steps that delete the binding's waiting agents, or None if that must wait.
+
+    After the target has opened, they stay. A node that is down switches only if its agent is still there.
+    """
+    if FINALIZER not in observed.binding.metadata.finalizers:  # It is set before the first agent starts.
+        return ()
+    if observed.control_plane is None:
+        return None
+    agents = {
+        node.name: node.agent
+        for node in observed.nodes
+        if node.agent is not None and _is_own(observed, node.agent) and AGENT_FENCE_ANNOTATION in node.agent.annotations
+    }
+    # The operator can crash between creating a Secret and its pod.
+    nodes = [node.name for node in observed.nodes if node.name in agents or node.agent is None]
+    steps: list[AgentStep] = [
+        DeleteAgentSecret(name=name) for name in map(agent_name, nodes) if name in observed.control_plane.secrets
+    ]
+    steps += [DeleteAgent(node=name, pod=pod) for name, pod in agents.items() if not pod.is_terminating]
+    if not steps or has_opened(observed):
+        return ()
+    return None if is_fenced(observed) else tuple(steps)
+
+
+def is_fenced(observed: Observation) -> bool:
+    """Return whether the EtcdCluster is fenced or restoring. The source is fenced only during that time, or later."""
+    if observed.cluster is None:
+        return False
+    status = observed.cluster.status
+    is_restoring = status.restore is not None and status.restore.phase in _ACTIVE_RESTORE_PHASES
+    return is_restoring or any(condition.reason == "Fenced" for condition in status.conditions)
+
+
+def has_opened(observed: Observation) -> bool:
+    """Return whether the EtcdCluster may be serving the copy."""
+    if any(_has_switched(observed, node) for node in observed.nodes):
+        return True
+    restore = observed.cluster.status.restore if observed.cluster else None
+    created_at = observed.binding.metadata.creation_timestamp
+    is_restored = (
+        restore is not None and restore.phase == "Completed" and restore.since >= (created_at or restore.since)
+    )
+    return is_restored and not is_fenced(observed)
+
+
+def _has_switched(observed: Observation, node: ControlPlaneNode) -> bool:
+    try:
+        return kubeadm.uses_cluster(observed, node)
+    except UnreadableArgumentsError:
+        return False
+
+
+def _report_problem(problem: Problem) -> MigrationPlan:
+    return MigrationPlan(wait=problem) if problem.reason == Reason.CLUSTER_NOT_READY else MigrationPlan(problem=problem)
+
+
+def _previous_states(observed: Observation) -> dict[str, MigrationNodeState]:
+    status = observed.binding.status.migration
+    return {node.name: node.state for node in status.nodes} if status else {}
+
+
+def _find_problem(observed: Observation, migration: BindingMigration) -> Problem | None:
+    """Return the first problem that only a migration has. The general rules must have passed."""
+    if problems := helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.agent"):
+        return Problem(reason=Reason.INVALID_SPEC, message=sentences(*problems))
+    for location, container in api_server_containers(observed):
+        _, prefix = arguments.servers_and_prefix(container)
+        if prefix != observed.binding.spec.prefix:
+            return Problem(
+                reason=Reason.PREFIX_MISMATCH,
+                message=f"The API server on {location} stores its objects under {prefix}, but the migration is for"
+                f" {observed.binding.spec.prefix}. Recreate the EtcdMigration with spec.kubeadm.prefix set to {prefix}.",
+            )
+    if flags := overriding_flags(observed.kubeadm_config):
+        return Problem(
+            reason=Reason.OVERRIDES_SET,
+            message=f"ConfigMap kube-system/kubeadm-config sets {', '.join(flags)} in apiServer.extraArgs, so kubeadm"
+            " upgrade would return to the previous etcd. Remove those entries.",
+        )
+    if migration.stage == "Standby":
+        return None
+    for node in observed.nodes:
+        if _has_switched(observed, node):
+            return Problem(
+                reason=Reason.ALREADY_BOUND,
+                message=f"The API server on node {node.name} already uses {cluster_name(observed)}. Create an"
+                " ApiServerBinding instead of an EtcdMigration.",
+            )
+    return next(filter(None, map(_check_ready, observed.nodes)), None)
+
+
+def _check_ready(node: ControlPlaneNode) -> Problem | None:
+    if node.ready and node.api_server is not None and node.api_server.is_ready:
+        return None
+    subject = f"The API server on node {node.name}" if node.ready else f"Node {node.name}"
+    return Problem(
+        reason=Reason.API_SERVER_NOT_READY,
+        message=f"{subject} is not ready. All API servers must switch together. Repair the node, or remove it from the"
+        " cluster.",
+        transient=True,
+    )
+
+
+def _plan_standby(
+    observed: Observation, desired: EtcdClientConfig, migration: BindingMigration, *, is_overdue: bool
+) -> MigrationPlan:
+    assert observed.control_plane is not None
+    assert migration.fence_id is not None
+    assert migration.source_cluster_id is not None
+    cutover = Cutover(
+        fence_id=migration.fence_id,
+        source_cluster_id=migration.source_cluster_id,
+        cluster_uid=observed.control_plane.uid,
+    )
+    files = kubeadm.certificate_files(observed, desired)
+    has_switched = any(_has_switched(observed, node) for node in observed.nodes)
+    plans: dict[str, _NodePlan] = {}
+    for node in observed.nodes:
+        task = kubeadm.build_task(observed, node, desired).model_copy(update={"cutover": cutover})
+        start = StartAgent(node=node.name, task=task, files=files)
+        if has_switched:
+            plans[node.name] = _plan_late_node(observed, node, start)
+        else:
+            plans[node.name] = _plan_waiting_node(observed, node, start, is_overdue=is_overdue)
+    problem = next((plan.problem for plan in plans.values() if plan.problem), None)
+    steps = tuple(plan.step for plan in plans.values() if plan.step)
+    return MigrationPlan(
+        steps=steps if has_switched or problem is None else (),
+        problem=problem,
+        wait=next((plan.wait for plan in plans.values() if plan.wait), None),
+        is_silent=any(plan.is_silent for plan in plans.values()),
+        nodes={name: plan.state for name, plan in plans.items()},
+        has_switched=has_switched,
+    )
+
+
+def _is_own(observed: Observation, agent: Pod) -> bool:
+    return agent.annotations.get(AGENT_BINDING_ANNOTATION) == observed.identity
+
+
+def _is_of_attempt(observed: Observation, agent: Pod, task: Task) -> bool:
+    assert task.cutover is not None
+    return _is_own(observed, agent) and agent.annotations.get(AGENT_FENCE_ANNOTATION) == task.cutover.fence_id
+
+
+def _plan_waiting_node(
+    observed: Observation, node: ControlPlaneNode, start: StartAgent, *, is_overdue: bool
+) -> _NodePlan:
+    """Plan a node while no API server is known to have switched."""
+    agent = node.agent
+    if agent is None or agent.is_terminating or not _is_of_attempt(observed, agent, start.task):
+        if is_fenced(observed):
+            message = (
+                f"Node {node.name} has no agent, and the fenced cluster cannot start one. Finish adding or repairing"
+                " control plane nodes, then repeat the cutover."
+            )
+            return _NodePlan("Failed", problem=Problem(reason=Reason.AGENT_MISSING, message=message))
+        problem = _check_ready(node)
+        return _NodePlan("Pending", problem=problem) if problem else _plan_start(node, start)
+    if has_finished(agent):
+        return _plan_finished(node, agent)
+    if kubeadm.task_digest(agent) != start.task.digest(start.files):
+        message = (
+            f"The addresses or certificates of {cluster_name(observed)} changed after the agent on node {node.name}"
+            " had started. Wait until the cluster is ready, then repeat the cutover."
+        )
+        return _NodePlan("Failed", problem=Problem(reason=Reason.SETTINGS_CHANGED, message=message))
+    if node.heartbeat is not None:
+        return _plan_running(node)
+    return _plan_silent(observed, node, agent, is_overdue=is_overdue)
+
+
+def _plan_late_node(observed: Observation, node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
+    """Plan a node after an API server has switched. The cluster accepts writes again, so agents can be replaced."""
+    if _has_switched(observed, node):
+        return _NodePlan("Switched")
+    agent = node.agent
+    if agent is None or agent.is_terminating or not _is_of_attempt(observed, agent, start.task):
+        return _plan_start(node, start)
+    delete = DeleteAgent(node=node.name, pod=agent)
+    if has_finished(agent):
+        plan = _plan_finished(node, agent)
+        is_retry_due = observed.at - kubeadm.finished_at(agent) >= _RETRY_DELAY
+        return replace(plan, step=delete) if plan.problem and is_retry_due else plan
+    # A kubelet that uses its own API server has not seen any change since the fence, and its Node is not ready.
+    if node.ready and node.heartbeat is not None and kubeadm.task_digest(agent) != start.task.digest(start.files):
+        return replace(_plan_running(node), step=delete)
+    if node.heartbeat is not None:
+        return _plan_running(node)
+    message = f"Waiting for node {node.name} to switch. If it is down, it switches when it is back."
+    return _NodePlan("Switching" if node.ready else "Failed", wait=Problem(reason=Reason.ROLLING_OUT, message=message))
+
+
+def _plan_start(node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
+    """Start the agent after the previous one is gone. An agent without a fence may still have to roll back."""
+    agent = node.agent
+    step: AgentStep | None = None
+    if agent is None:
+        step = start
+    elif not agent.is_terminating and (has_finished(agent) or AGENT_FENCE_ANNOTATION in agent.annotations):
+        step = DeleteAgent(node=node.name, pod=agent)
+    return _NodePlan("Pending", step=step, wait=_starting(node))
+
+
+def _starting(node: ControlPlaneNode) -> Problem:
+    detail = waiting_reason(node.agent) if node.agent else ""
+    message = f"Waiting for pod kube-system/{agent_name(node.name)} to start on node {node.name}{detail}."
+    return Problem(reason=Reason.AGENTS_STARTING, message=message)
+
+
+def _plan_finished(node: ControlPlaneNode, agent: Pod) -> _NodePlan:
+    result = kubeadm.agent_result(agent)
+    if result.succeeded:  # The kubelet has not updated the mirror pod yet.
+        return _NodePlan("Switching")
+    message = f"Cannot switch node {node.name}. {result.message}"
+    return _NodePlan("Failed", problem=Problem(reason=result.reason, message=message))
+
+
+def _plan_running(node: ControlPlaneNode) -> _NodePlan:
+    assert node.heartbeat is not None
+    if not node.heartbeat.problem:
+        return _NodePlan(node.heartbeat.state)
+    message = f"Cannot switch node {node.name}. {node.heartbeat.problem}"
+    return _NodePlan("Waiting", problem=Problem(reason=Reason.FENCE_UNCONFIRMED, message=message))
+
+
+def _plan_silent(observed: Observation, node: ControlPlaneNode, agent: Pod, *, is_overdue: bool) -> _NodePlan:
+    """Plan a node whose agent has no recent heartbeat."""
+    previous = _previous_states(observed).get(node.name, "Pending")
+    pod = f"Pod kube-system/{agent.name} on node {node.name}"
+    if has_opened(observed):  # The API servers restart, and the agents stop reporting when they finish.
+        message = f"Waiting for node {node.name} to switch."
+        return _NodePlan(previous, wait=Problem(reason=Reason.ROLLING_OUT, message=message))
+    if previous == "Pending" and node.ready and not is_fenced(observed):
+        timeout = kubeadm.readiness_timeout(observed)
+        if observed.at - agent.created_at <= timeout:
+            return _NodePlan("Pending", wait=_starting(node))
+        message = (
+            f"{pod} did not report within {timeout.total_seconds():.0f} seconds{waiting_reason(agent)}. Check its"
+            " events in the target cluster, and that kubectl logs works for it."
+        )
+        return _NodePlan("Pending", problem=Problem(reason=Reason.AGENT_STUCK, message=message))
+    message = f"{pod} does not report, so its API server would not switch. Check the node, then repeat the cutover."
+    problem = Problem(reason=Reason.AGENT_NOT_RESPONDING, message=message)
+    if is_overdue:
+        return _NodePlan("Failed", problem=problem, is_silent=True)
+    return _NodePlan(previous, wait=problem, is_silent=True)
