@@ -131,6 +131,10 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "renewal-due": (HEALTHY | certificate(renewal=-14 * DAY, expiry=16 * DAY), []),
     "renewal-overdue": (HEALTHY | certificate(renewal=-16 * DAY, expiry=14 * DAY), ["EtcdCertificateExpiring"]),
     "binding": (HEALTHY | UNBOUND, ["EtcdBindingBroken"]),
+    "binding-of-migration": (
+        HEALTHY | gauge(gauges.BINDING_CONDITION, "tenant", "api", "Ready", "False", "WaitingForCutover"),
+        [],
+    ),
     "rollout-pending": (HEALTHY | gauge(gauges.CONDITION, "UpToDate", "False", Reason.ROLLOUT_PENDING), []),
     "rollout-failed": (
         HEALTHY | gauge(gauges.CONDITION, "UpToDate", "False", Reason.ROLLOUT_FAILED),

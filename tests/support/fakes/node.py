@@ -2,6 +2,7 @@
 
 import functools
 import re
+import signal
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -103,6 +104,48 @@ class Killed(BaseException):
     """Simulates SIGKILL. The agent's exception handlers must not catch it."""
 
 
+class CrashingDisk(Disk):
+    """Raises Killed after `crash_points` crash points, which lie before, during, and after disk operations.
+
+    Calls `check` at every crash point. Never syncs to the real disk.
+    """
+
+    def __init__(self, crash_points: int, check: Callable[[], None]) -> None:
+        self.left, self.check = crash_points, check
+
+    def write(self, path: Path, data: bytes, mode: int, owner: tuple[int, int] | None) -> None:
+        self._crash_point()
+        path.write_bytes(data[: len(data) // 2])
+        self._crash_point()
+        path.write_bytes(data)
+        path.chmod(mode)
+        self._crash_point()
+
+    def rename(self, old: Path, new: Path) -> None:
+        self._crash_point()
+        super().rename(old, new)
+        self._crash_point()
+
+    def unlink(self, path: Path) -> None:
+        self._crash_point()
+        super().unlink(path)
+        self._crash_point()
+
+    def make_folder(self, path: Path, mode: int) -> None:
+        self._crash_point()
+        super().make_folder(path, mode)
+        self._crash_point()
+
+    def sync(self, folder: Path) -> None:
+        assert folder.is_dir()
+
+    def _crash_point(self) -> None:
+        self.check()
+        if self.left == 0:
+            raise Killed
+        self.left -= 1
+
+
 @dataclass(slots=True)
 class Node:
     """A node with a simulated kubelet.
@@ -140,7 +183,9 @@ class Node:
 
     @property
     def watch(self) -> ApiServerMonitor:
-        return ApiServerMonitor(proc=self.folder / "proc", prober=self.ask, now=lambda: self.time, sleep=self.sleep)
+        return ApiServerMonitor(
+            proc=self.folder / "proc", prober=self.ask, now=lambda: self.time, sleep=self.sleep, send_signal=self.signal
+        )
 
     @property
     def manifest(self) -> bytes:
@@ -166,6 +211,7 @@ class Node:
     def kubelet(self) -> None:
         """Sync the static pod. Fail on extra manifest files, because a real kubelet would run them too."""
         listed = [item for item in (self.folder / "kubernetes/manifests").iterdir() if item.name[0] != "."]
+        listed = [item for item in listed if item.name != "etcd.yaml"]
         assert [item.name for item in listed] == ["kube-apiserver.yaml"]
         text = listed[0].read_bytes()
         if self.kubelet_stalled or (text == self.text and self.pid):
@@ -192,6 +238,10 @@ class Node:
                 entry.unlink()
             folder.rmdir()
             self.pid = None
+
+    def signal(self, pid: int, number: int) -> None:
+        assert (pid, number) == (self.pid, signal.SIGKILL), "another process was signaled"
+        self.end()
 
     def restart(self) -> None:
         """Reboot the node. The API server stays down until the next kubelet sync."""

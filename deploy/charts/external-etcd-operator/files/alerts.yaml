@@ -185,6 +185,7 @@ groups:
           external_etcd_operator_binding_condition{condition="Ready", status!="True"}
         )
         unless on (etcd_namespace, etcd_cluster) external_etcd_operator_cluster_phase{phase=~"Creating|Hibernating|Hibernated|Resuming"}
+        unless on (binding_namespace, binding) external_etcd_operator_binding_condition{condition="Ready", reason="WaitingForCutover"}
       )[2m:30s])
     for: 15m
     labels:

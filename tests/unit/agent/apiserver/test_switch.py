@@ -28,6 +28,7 @@ from support.fakes.node import (
     OLD_FLAGS,
     OLD_SERVERS,
     Accepts,
+    CrashingDisk,
     Killed,
     Node,
     key_counts,
@@ -413,48 +414,6 @@ def test_inconsistent_plan_is_refused(node: Node, task: Task, certificate: dict[
 
 
 # Agent crashes
-
-
-class CrashingDisk(Disk):
-    """Raises Killed after `crash_points` crash points, which lie before, during, and after disk operations.
-
-    Calls `check` at every crash point. Never syncs to the real disk.
-    """
-
-    def __init__(self, crash_points: int, check: Callable[[], None]) -> None:
-        self.left, self.check = crash_points, check
-
-    def write(self, path: Path, data: bytes, mode: int, owner: tuple[int, int] | None) -> None:
-        self._crash_point()
-        path.write_bytes(data[: len(data) // 2])
-        self._crash_point()
-        path.write_bytes(data)
-        path.chmod(mode)
-        self._crash_point()
-
-    def rename(self, old: Path, new: Path) -> None:
-        self._crash_point()
-        super().rename(old, new)
-        self._crash_point()
-
-    def unlink(self, path: Path) -> None:
-        self._crash_point()
-        super().unlink(path)
-        self._crash_point()
-
-    def make_folder(self, path: Path, mode: int) -> None:
-        self._crash_point()
-        super().make_folder(path, mode)
-        self._crash_point()
-
-    def sync(self, folder: Path) -> None:
-        assert folder.is_dir()
-
-    def _crash_point(self) -> None:
-        self.check()
-        if self.left == 0:
-            raise Killed
-        self.left -= 1
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -156,8 +156,8 @@ def _find_problem(observed: Observation, migration: BindingMigration) -> Problem
         if prefix != observed.binding.spec.prefix:
             return Problem(
                 reason=Reason.PREFIX_MISMATCH,
-                message=f"The API server on {location} stores its objects under {prefix}, but the migration is for"
-                f" {observed.binding.spec.prefix}. Recreate the EtcdMigration with spec.kubeadm.prefix set to {prefix}.",
+                message=f"The API server on {location} stores its objects under {prefix}, not under"
+                f" {observed.binding.spec.prefix}. Recreate the EtcdMigration with spec.kubeadm.prefix: {prefix}.",
             )
     if flags := overriding_flags(observed.kubeadm_config):
         return Problem(

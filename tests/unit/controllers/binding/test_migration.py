@@ -1,0 +1,457 @@
+"""Runs the binding controller for a migration against fake clusters whose agents wait for the target to open."""
+
+import asyncio
+import itertools
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.clients.kube.errors import Forbidden, Unavailable
+from etcd_operator.controllers.binding.controller import SILENCE_GRACE_SECONDS, ApiServerBindingController
+from etcd_operator.controllers.binding.observe import control_plane
+from etcd_operator.controllers.binding.resources import CONTAINER, KUBE_SYSTEM, agent_name
+from etcd_operator.core.apiserver import static_pod as manifest
+from etcd_operator.core.apiserver.identity import client_secret_of
+from etcd_operator.core.apiserver.reasons import Reason
+from etcd_operator.core.apiserver.task import TASK_FILE, Heartbeat, Result, Task
+from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.runtime.clock import Clock
+from support.fakes.context import make_context
+from support.manifests import secret_data
+from unit.controllers.binding import test_controller as hosted
+from unit.controllers.binding.test_kubeadm import LOCAL, URLS, static_pod
+from unit.controllers.binding.test_operator_crashes import (
+    CONTROL_PLANE,
+    KEY,
+    NODES,
+    CrashingKube,
+    CrashPoint,
+    Killed,
+    Scenario,
+    Tenant,
+)
+
+CHECK = {"name": "m", "stage": "Check"}
+STANDBY = {"name": "m", "stage": "Standby", "fenceID": "fe9ce00000000001", "sourceClusterID": "50"}
+UNAVAILABLE = Unavailable(status=0, reason="Timeout", message="timed out", request="GET")
+
+
+class StackedTenant(Tenant):
+    """A kubeadm cluster whose agents wait for a cutover. It records the tasks that they complete."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.is_fenced = False
+        self.is_open = False
+        self.down: set[str] = set()
+        self.restarts: list[str] = []
+        self.completed: list[Task] = []
+        self.problem = ""
+
+    def task(self, node: str) -> Task:
+        return Task.parse(secret_data(self.named("Secret", agent_name(node), KUBE_SYSTEM))[TASK_FILE])
+
+    def tick(self) -> None:
+        for node, pod in self.agents().items():
+            has_secret = ("Secret", KUBE_SYSTEM, agent_name(node)) in self.objects
+            if node in self.down or pod.get("status", {}).get("phase") == "Succeeded" or not has_secret:
+                continue
+            task = self.task(node)
+            if task.cutover and (not self.is_open or self.problem):
+                pod["status"] = {"phase": "Running"}
+                continue
+            self.is_fenced = False
+            after = manifest.apply_task(self.server(node), task)
+            if after is not self.server(node):
+                self.restarts.append(node)
+                self.serve(node, after, ready=True)
+            self.completed.append(task)
+            self._end(node, pod)
+
+    def fail(self, node: str, result: Result) -> None:
+        self._end(node, self.agents()[node])
+        (status,) = self.agents()[node]["status"]["containerStatuses"]
+        status["state"]["terminated"]["message"] = Succeeded(result.model_dump(by_alias=True)).to_json()
+
+    async def recent_log(self, namespace: str, pod: str, container: str, **_: int) -> bytes:
+        agent = self.named("Pod", pod, namespace)
+        assert container == CONTAINER
+        if agent["spec"]["nodeName"] in self.down or "status" not in agent:
+            raise UNAVAILABLE
+        return f"{Heartbeat(state='Waiting', problem=self.problem).to_json()}\nother output\n".encode()
+
+    def put(self, kind: str, name: str, manifest: Manifest, namespace: str | None = "ns") -> None:
+        assert not getattr(self, "is_fenced", False), f"{kind} {name} was written to the fenced cluster"
+        super().put(kind, name, manifest, namespace)
+
+    async def delete(self, *arguments: Any, **options: Any) -> None:
+        assert not self.is_fenced, "an object was deleted in the fenced cluster"
+        await super().delete(*arguments, **options)
+
+
+@dataclass
+class Migration:
+    """Acts as the migration controller and as the target. An operator that is killed restarts at once."""
+
+    monkeypatch: pytest.MonkeyPatch
+    crash_point: CrashPoint = field(default_factory=CrashPoint)
+    tenant: StackedTenant = field(default_factory=StackedTenant)
+    seconds: float = 0.0
+
+    def __post_init__(self) -> None:
+        self.scenario = Scenario(monkeypatch=self.monkeypatch, tenant=self.tenant)
+        self.host = self.scenario.host
+        self.monkeypatch.setattr(control_plane, "Kube", lambda *_, **__: CrashingKube(self.tenant, self.crash_point))
+        self._start_operator()
+
+    def _start_operator(self) -> None:
+        clock = Clock(now=lambda: datetime.now(UTC) + timedelta(seconds=self.seconds), monotonic=lambda: self.seconds)
+        context = make_context(CrashingKube(self.host, self.crash_point), events=self.host, clock=clock)
+        self.controller = ApiServerBindingController(context)
+
+    def run(self, reconciles: int = 6) -> None:
+        async def loop() -> None:
+            for _ in range(reconciles):
+                try:
+                    await self.controller.reconcile(KEY, changed=True)
+                except Killed:
+                    self._start_operator()
+                self.tenant.tick()
+
+        asyncio.run(loop())
+
+    def bind(self, reconciles: int = 6, **spec: Any) -> None:
+        self.scenario.bind(**spec)
+        self.run(reconciles)
+
+    @property
+    def binding(self) -> KubeObject:
+        return KubeObject(self.host.named("ApiServerBinding", "b"))
+
+    @property
+    def cluster(self) -> Manifest:
+        return self.host.named("EtcdCluster", "a")
+
+    @property
+    def verdict(self) -> tuple[str, str]:
+        condition = self.binding.condition("ReadyForCutover")
+        return condition.status, condition.reason
+
+    @property
+    def states(self) -> list[str]:
+        return [node["state"] for node in self.binding.status["migration"]["nodes"]]
+
+    def set_target(self, *, fenced: bool, restore: str | None = None) -> None:
+        status = self.cluster["status"]
+        status["fences"] = [STANDBY["fenceID"]] if fenced else []
+        if restore:
+            status["restore"] = {"id": "r", "phase": restore, "message": "", "since": "2100-01-01T00:00:00Z"}
+            status["bootstrap"]["clusterID"] = "2"
+
+    def fence(self) -> None:
+        self.set_target(fenced=True, restore="Completed")
+        self.tenant.is_fenced = True
+
+    def open(self) -> None:
+        self.set_target(fenced=False)
+        self.tenant.is_open = True
+
+    def abort(self) -> None:
+        self.set_target(fenced=False, restore="RolledBack")
+        self.tenant.is_fenced = False
+
+    def delete(self) -> None:
+        self.binding.metadata["deletionTimestamp"] = datetime.now(UTC).isoformat()
+        self.run()
+
+    def add_node(self, name: str) -> None:
+        status = {"conditions": [{"type": "Ready", "status": "True"}]}
+        self.tenant.put("Node", name, {"metadata": {"labels": CONTROL_PLANE}, "status": status}, None)
+        self.tenant.serve(name, static_pod(*LOCAL).raw, ready=True)
+
+    def kubeadm_config(self) -> str:
+        return str(self.tenant.named("ConfigMap", "kubeadm-config", KUBE_SYSTEM)["data"]["ClusterConfiguration"])
+
+
+READY = ("True", "WaitingForCutover")
+
+
+@pytest.fixture
+def migration(monkeypatch: pytest.MonkeyPatch) -> Migration:
+    return Migration(monkeypatch)
+
+
+@pytest.fixture
+def standby(migration: Migration) -> Migration:
+    migration.bind(migration=STANDBY)
+    assert (migration.verdict, migration.states) == (READY, ["Waiting"] * 3)
+    return migration
+
+
+def test_check_changes_nothing_and_claims_nothing(migration: Migration) -> None:
+    before = repr(migration.tenant.objects)
+    migration.bind(migration=CHECK)
+    assert migration.verdict == READY
+    assert repr(migration.tenant.objects) == before
+    assert migration.host.writes == ["status b"]
+    assert migration.binding.status["clusterUID"] == KUBE_SYSTEM
+    assert "arguments" not in migration.binding.status
+
+
+def serve(*flags: str, node: str = "n2", ready: bool = True) -> Callable[[Migration], None]:
+    pod = static_pod(*flags, annotations={"kubernetes.io/config.mirror": "1"})
+    return lambda migration: migration.tenant.serve(node, pod.raw, ready=ready)
+
+
+def become_host(migration: Migration) -> None:
+    migration.host.put("Namespace", KUBE_SYSTEM, {}, None)
+
+
+def set_extra_argument(migration: Migration) -> None:
+    data = migration.tenant.named("ConfigMap", "kubeadm-config", KUBE_SYSTEM)["data"]
+    data["ClusterConfiguration"] = "apiServer: {extraArgs: [{name: etcd-servers, value: 'https://127.0.0.1:2379'}]}"
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        (become_host, "HostCluster"),
+        (set_extra_argument, "OverridesSet"),
+        (serve(*LOCAL, "--etcd-servers-overrides=/events#https://a"), "OverridesSet"),
+        (serve(*LOCAL, "--etcd-prefix=/other"), "PrefixMismatch"),
+        (serve(*LOCAL, ready=False), "ApiServerNotReady"),
+        (serve(*LOCAL, node="unlabeled"), "SplitBrainRisk"),
+        (serve(f"--etcd-servers={URLS[0]}"), "AlreadyBound"),
+        (lambda migration: migration.cluster["status"]["endpoints"].pop("external"), "ClusterNotExposed"),
+    ],
+)
+def test_check_reports_blockers(migration: Migration, change: Callable[[Migration], None], reason: str) -> None:
+    change(migration)
+    migration.bind(1, migration=CHECK)
+    assert migration.verdict == ("False", reason)
+    assert "allowHostCluster" not in migration.binding.status["message"]
+
+
+def test_agents_get_the_confined_certificate_of_the_binding(migration: Migration) -> None:
+    migration.cluster["spec"]["accessControl"]["enabled"] = True
+    migration.bind(migration=STANDBY)
+    assert migration.verdict == ("Unknown", "ClusterNotReady")
+    name = client_secret_of(migration.cluster, migration.binding.raw)
+    migration.host.put("Secret", name, hosted.secret(hosted.ACCESS | {"tls.key": b"confined"}))
+    migration.run()
+    assert migration.verdict == READY
+    assert secret_data(migration.tenant.named("Secret", agent_name("n1"), KUBE_SYSTEM))["tls.key"] == b"confined"
+
+
+@pytest.mark.sampled(every=2)
+@pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
+@pytest.mark.parametrize("is_aborted", [False, True], ids=["completed", "aborted"])
+def test_migration_finishes_after_crash_at_any_write(
+    monkeypatch: pytest.MonkeyPatch, is_aborted: bool, after: bool
+) -> None:
+    for write_index in itertools.count():
+        migration = Migration(monkeypatch, CrashPoint(at=write_index, after=after))
+        migration.bind(migration=STANDBY)
+        assert migration.verdict == READY
+        migration.fence()
+        migration.run(1)
+        if is_aborted:
+            migration.abort()
+            migration.delete()
+            assert not migration.tenant.agents()
+            assert not migration.tenant.restarts
+        else:
+            migration.open()
+            migration.run(3)
+            assert migration.binding.status["migration"]["switched"]
+            migration.bind(17)
+            assert migration.scenario.is_bound_to(*URLS)
+            assert migration.tenant.restarts == list(NODES)
+            assert "migration" not in migration.binding.status
+        assert not migration.scenario.secrets()
+        assert not migration.binding.metadata.get("finalizers")
+        if migration.crash_point.writes <= write_index:
+            break
+    assert write_index > 4 * len(NODES)
+
+
+@pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
+def test_restore_neither_replaces_agents_nor_fails_the_check(migration: Migration, endpoints: str) -> None:
+    migration.bind(migration=STANDBY, endpoints=endpoints)
+    migration.fence()
+    migration.set_target(fenced=True, restore="Starting")
+    del migration.cluster["status"]["members"][1:]
+    del migration.cluster["status"]["endpoints"]["external"]
+    migration.host.writes.clear()
+    migration.run()
+    assert migration.verdict == READY
+    assert migration.host.writes == []
+
+
+@pytest.mark.parametrize("is_fenced", [False, True])
+@pytest.mark.parametrize("changed", ["ca.crt", "tls.crt", "address"])
+def test_changed_settings_are_reported_and_the_agents_stay(standby: Migration, changed: str, is_fenced: bool) -> None:
+    before = repr(standby.tenant.agents())
+    if is_fenced:
+        standby.fence()
+    if changed == "address":
+        standby.cluster["status"]["endpoints"]["external"] = ["https://192.0.2.9:1"]
+    else:
+        standby.host.put("Secret", "a-client", hosted.secret(hosted.ACCESS | {changed: b"new"}))
+    standby.run()
+    assert standby.verdict == ("False", "SettingsChanged")
+    assert repr(standby.tenant.agents()) == before
+
+
+@pytest.mark.parametrize("is_fenced", [False, True])
+def test_silent_agent_is_never_confirmed_and_soon_fails(standby: Migration, is_fenced: bool) -> None:
+    if is_fenced:
+        standby.fence()
+    standby.tenant.down.add("n2")
+    standby.run(1)
+    assert standby.verdict == ("Unknown", "AgentNotResponding")
+    standby.seconds += SILENCE_GRACE_SECONDS
+    standby.run(2)
+    assert (standby.verdict, standby.states) == (("False", "AgentNotResponding"), ["Waiting", "Failed", "Waiting"])
+
+
+def test_unreachable_api_server_is_never_confirmed_and_soon_fails(standby: Migration) -> None:
+    async def time_out(*_: object) -> None:
+        raise UNAVAILABLE
+
+    standby.monkeypatch.setattr(standby.tenant, "get", time_out)
+    standby.run(1)
+    assert standby.verdict == ("Unknown", "ApiServerUnreachable")
+    standby.seconds += SILENCE_GRACE_SECONDS
+    standby.run(1)
+    assert standby.verdict == ("False", "ApiServerUnreachable")
+    assert standby.binding.status["arguments"]
+
+
+def test_agent_that_never_starts_fails_after_the_ready_timeout(migration: Migration) -> None:
+    migration.tenant.down.add("n3")
+    migration.bind(migration=STANDBY)
+    migration.seconds = 60
+    migration.run(1)
+    assert migration.verdict == ("Unknown", "AgentsStarting")
+    migration.seconds = 200
+    migration.run(1)
+    assert migration.verdict == ("False", "AgentStuck")
+
+
+def test_rejected_agent_pod_is_reported(migration: Migration) -> None:
+    async def forbid(*_: object) -> None:
+        raise Forbidden(status=403, reason="Forbidden", message="violates PodSecurity", request="POST")
+
+    migration.monkeypatch.setattr(migration.tenant, "create", forbid)
+    migration.bind(migration=STANDBY)
+    assert migration.verdict == ("False", "RequestRejected")
+
+
+def test_failed_agent_is_replaced_only_by_another_attempt(standby: Migration) -> None:
+    standby.tenant.fail("n1", Result(result="Refused", reason=Reason.CLUSTER_ID_MISMATCH, message="Another etcd."))
+    standby.run()
+    assert standby.verdict == ("False", "ClusterIDMismatch")
+    standby.bind(migration=STANDBY | {"fenceID": "2"})
+    assert standby.verdict == READY
+    assert {getattr(standby.tenant.task(node).cutover, "fence_id", None) for node in NODES} == {"2"}
+
+
+def test_new_node_gets_an_agent_unless_the_target_is_fenced(standby: Migration) -> None:
+    standby.add_node("n4")
+    standby.run(1)
+    assert standby.verdict == ("Unknown", "AgentsStarting")
+    assert standby.tenant.task("n4").cutover
+    standby.add_node("n5")
+    standby.fence()
+    standby.monkeypatch.delitem(standby.tenant.objects, ("Node", None, "n4"))
+    standby.run(1)
+    assert standby.verdict == ("False", "AgentMissing")
+
+
+def test_node_that_is_down_keeps_its_agent_and_switches_later(standby: Migration) -> None:
+    standby.fence()
+    standby.open()
+    standby.tenant.down.add("n3")
+    standby.run()
+    standby.seconds = 3600
+    standby.run()
+    assert standby.binding.status["phase"] == "RollingOut"
+    assert not standby.binding.status["migration"]["switched"]
+    assert URLS[0] in standby.kubeadm_config()
+    standby.tenant.down.clear()
+    standby.run(2)
+    assert standby.binding.status["migration"]["switched"]
+
+
+def test_failed_agent_is_replaced_after_another_node_has_switched(standby: Migration) -> None:
+    standby.tenant.fail("n3", Result(result="Refused", reason=Reason.MANIFEST_MISSING, message="Gone."))
+    standby.open()
+    standby.run()
+    assert standby.states == ["Switched", "Switched", "Failed"]
+    standby.seconds = 60
+    standby.run()
+    assert standby.states == ["Switched"] * 3
+
+
+def test_agent_that_cannot_confirm_the_fence_is_reported(standby: Migration) -> None:
+    standby.tenant.problem = "No member responds."
+    standby.run(1)
+    assert standby.verdict == ("False", "FenceUnconfirmed")
+
+
+def test_return_to_check_deletes_the_agents_after_the_rollback(standby: Migration) -> None:
+    standby.fence()
+    standby.bind(migration=CHECK)
+    assert len(standby.tenant.agents()) == 3
+    standby.abort()
+    standby.run()
+    assert (standby.tenant.agents(), standby.scenario.secrets(), standby.verdict) == ({}, [], READY)
+    assert not standby.binding.metadata.get("finalizers")
+
+
+@pytest.mark.parametrize("down", [{"n3"}, set(NODES)], ids=["some have switched", "none has reported"])
+def test_deletion_keeps_waiting_agents_once_the_target_has_opened(standby: Migration, down: set[str]) -> None:
+    standby.fence()
+    standby.delete()
+    assert standby.binding.metadata["finalizers"]
+    standby.open()
+    standby.tenant.is_fenced = False
+    standby.tenant.down = down
+    standby.tenant.tick()
+    standby.run()
+    assert not standby.binding.metadata.get("finalizers")
+    assert "n3" in standby.tenant.agents()
+    assert agent_name("n3") in standby.scenario.secrets()
+
+
+def test_deletion_does_not_wait_forever_for_a_fenced_target(standby: Migration) -> None:
+    standby.fence()
+    standby.seconds = 3600
+    standby.delete()
+    assert not standby.binding.metadata.get("finalizers")
+    assert "Cannot delete the node agents" in standby.host.events[-1]
+
+
+def test_stacked_etcd_is_retired_only_after_every_api_server_has_left_it(migration: Migration) -> None:
+    migration.bind(40, stackedEtcd="Retire")
+    assert [task.retire_stacked_etcd for task in migration.tenant.completed] == [False] * 3 + [True] * 3
+    assert migration.binding.status["stackedEtcd"] == "Retired"
+    assert migration.tenant.restarts == list(NODES)
+    assert sum(event.startswith("StackedEtcdRetired") for event in migration.host.events) == 1
+
+
+def test_plain_binding_of_stacked_control_plane_points_to_migration(migration: Migration) -> None:
+    migration.bind(1, acceptDifferentData=True)
+    assert "EtcdMigration" in migration.binding.condition("Bound").message
+    migration.tenant.down.add("n1")
+    migration.bind()
+    migration.tenant.fail("n1", Result(result="Refused", reason=Reason.DIFFERENT_DATA, message="The objects differ."))
+    migration.run()
+    assert migration.binding.condition("Bound").reason == "DifferentData"
+    assert "EtcdMigration" in migration.binding.condition("Bound").message
