@@ -1,7 +1,6 @@
 """Tests the waiting node agent with real etcd, and what a real kube-apiserver can do while its etcd is fenced."""
 
 import asyncio
-import base64
 import contextlib
 import ssl
 import time
@@ -15,12 +14,11 @@ from aiohttp import web
 from etcd_operator.agent.apiserver.etcd_reader import open_etcd_reader
 from etcd_operator.agent.apiserver.standby import StandbySwitch
 from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.pods import HelperSpec
 from etcd_operator.clients.kube.errors import TooLarge, Unavailable
-from etcd_operator.clients.kube.resources import NAMESPACES, NODES, PODS, SECRETS
-from etcd_operator.controllers.binding.observe import control_plane
+from etcd_operator.clients.kube.resources import PODS, SECRETS
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM, agent_name, agent_pod, agent_secret
-from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.state.observation import ControlPlane
 from etcd_operator.core.apiserver.task import Cutover, Heartbeat, Result, Task
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
@@ -38,7 +36,7 @@ FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "t
 
 @contextlib.asynccontextmanager
 async def started_etcd(folder: Path, version: str, members: int) -> AsyncIterator[LocalEtcd]:
-    folder.mkdir()
+    await asyncio.to_thread(folder.mkdir)
     async with local_etcd(folder, version) as etcd:
         await etcd.bootstrap(members)
         yield etcd

@@ -13,7 +13,6 @@ from etcd_operator.agent.apiserver.old_etcd import RETIRED_ETCD_PATH, STACKED_ET
 from etcd_operator.agent.apiserver.preflight import PreflightProbe
 from etcd_operator.agent.apiserver.record import SAVED_MANIFEST_PATH
 from etcd_operator.agent.apiserver.standby import KUBELET_CLEANUP_SECONDS, RESTART_ANNOTATION, StandbySwitch
-from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.core.apiserver import static_pod
 from etcd_operator.core.apiserver.task import PKI_FOLDER, Cutover, Heartbeat, Result, Task

@@ -2,7 +2,6 @@
 
 import itertools
 import stat
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory

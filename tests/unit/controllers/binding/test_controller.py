@@ -16,8 +16,8 @@ from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, TooLarge
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
-from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.observe.observer import Observer
+from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.core.kube.names import Manifest, object_labels
 from etcd_operator.runtime.controller import Key, Result

@@ -116,7 +116,7 @@ def is_fenced(observed: Observation) -> bool:
         return False
     status = observed.cluster.status
     is_restoring = status.restore is not None and status.restore.phase in _ACTIVE_RESTORE_PHASES
-    return is_restoring or any(condition.reason == "Fenced" for condition in status.conditions)
+    return is_restoring or bool(status.fences)
 
 
 def has_opened(observed: Observation) -> bool:
