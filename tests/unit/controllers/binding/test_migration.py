@@ -248,7 +248,34 @@ def test_agents_get_the_confined_certificate_of_the_binding(migration: Migration
     assert secret_data(migration.tenant.named("Secret", agent_name("n1"), KUBE_SYSTEM))["tls.key"] == b"confined"
 
 
-@pytest.mark.sampled(every=2)
+def run_to_the_end(migration: Migration, *, is_aborted: bool) -> None:
+    migration.bind(migration=STANDBY)
+    assert migration.verdict == READY
+    migration.fence()
+    migration.run(1)
+    if is_aborted:
+        migration.abort()
+        migration.delete()
+        assert not migration.tenant.agents()
+        assert not migration.tenant.restarts
+    else:
+        migration.open()
+        migration.run(3)
+        assert migration.binding.status["migration"]["switched"]
+        migration.bind(17)
+        assert migration.scenario.is_bound_to(*URLS)
+        assert migration.tenant.restarts == list(NODES)
+        assert "migration" not in migration.binding.status
+    assert not migration.scenario.secrets()
+    assert not migration.binding.metadata.get("finalizers")
+
+
+@pytest.mark.parametrize("is_aborted", [False, True], ids=["completed", "aborted"])
+def test_migration_restarts_each_api_server_once_or_not_at_all(migration: Migration, is_aborted: bool) -> None:
+    run_to_the_end(migration, is_aborted=is_aborted)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
 @pytest.mark.parametrize("is_aborted", [False, True], ids=["completed", "aborted"])
 def test_migration_finishes_after_crash_at_any_write(
@@ -256,25 +283,7 @@ def test_migration_finishes_after_crash_at_any_write(
 ) -> None:
     for write_index in itertools.count():
         migration = Migration(monkeypatch, CrashPoint(at=write_index, after=after))
-        migration.bind(migration=STANDBY)
-        assert migration.verdict == READY
-        migration.fence()
-        migration.run(1)
-        if is_aborted:
-            migration.abort()
-            migration.delete()
-            assert not migration.tenant.agents()
-            assert not migration.tenant.restarts
-        else:
-            migration.open()
-            migration.run(3)
-            assert migration.binding.status["migration"]["switched"]
-            migration.bind(17)
-            assert migration.scenario.is_bound_to(*URLS)
-            assert migration.tenant.restarts == list(NODES)
-            assert "migration" not in migration.binding.status
-        assert not migration.scenario.secrets()
-        assert not migration.binding.metadata.get("finalizers")
+        run_to_the_end(migration, is_aborted=is_aborted)
         if migration.crash_point.writes <= write_index:
             break
     assert write_index > 4 * len(NODES)
