@@ -566,7 +566,7 @@ spec:
                 description: Progress of spec.migration. Omitted without it.
                 properties:
                   nodes:
-                    description: The control plane nodes. Empty while they cannot be read.
+                    description: The control plane nodes, as last observed.
                     items:
                       description: The part of one control plane node in a migration.
                       properties:
@@ -5025,6 +5025,18 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+              fences:
+                description: 'IDs of the fences with which a migration has stopped all writes, in hexadecimal.
+
+
+                  A fence is a CORRUPT alarm for a member ID that no member has. Without a quorum, the last known
+                  IDs are kept.'
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
               leader:
                 description: Name of the leader.
                 maxLength: 512

@@ -510,7 +510,7 @@ spec:
                       description: Whether every API server uses the EtcdCluster. spec.migration can then be removed.
                       type: boolean
                     nodes:
-                      description: The control plane nodes. Empty while they cannot be read.
+                      description: The control plane nodes, as last observed.
                       type: array
                       maxItems: 128
                       x-kubernetes-list-map-keys:

@@ -2756,6 +2756,17 @@ spec:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                   maxLength: 512
+                fences:
+                  description: |-
+                    IDs of the fences with which a migration has stopped all writes, in hexadecimal.
+
+                    A fence is a CORRUPT alarm for a member ID that no member has. Without a quorum, the last known IDs are kept.
+                  type: array
+                  maxItems: 16
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: string
+                    maxLength: 512
                 version:
                   description: Lowest etcd version that any member runs.
                   type: string
