@@ -59,6 +59,12 @@ def _build_parser() -> argparse.ArgumentParser:
     for command in (commit, read_log):
         command.add_argument("directory", type=Path, help="The member's data directory.")
 
+    add("migration-check", "migration.check:main", "Inspect the source of a migration without changing it.")
+    add("migration-copy", "migration.copy:main", "Fence the source of a migration and save its snapshot.")
+    add("migration-verify", "migration.verify:main", "Prove that the target of a migration equals the source.")
+    add("migration-lift", "migration.lift:main", "Lift the fence of a migration from its source.")
+    add("migration-leases", "migration.leases:main", "Renew the source's live leases on the target of a migration.")
+
     configure = add("configure-apiserver", "apiserver.main:main", "Set the etcd flags of this node's kube-apiserver.")
     configure.add_argument("folder", type=Path, help="Directory with the task and the certificate files.")
     configure.add_argument("--digest", default="", help="Expected digest of the task and the certificate files.")

@@ -133,6 +133,13 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
         await _check_source_unencrypted(store, task.restore_source)
     progress.phase, started_at = "Connecting", datetime.now(UTC)
     source = await find_source(client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore")
+    return await store_snapshot(task, source, store, progress, started_at)
+
+
+async def store_snapshot(
+    task: Task, source: SnapshotSource, store: BackupStore, progress: Progress, started_at: datetime
+) -> dict[str, Any]:
+    """Write an open snapshot and then its manifest to the store, and return the manifest. Raises `AgentError`."""
     progress.phase, progress.total = "Saving", source.total
     upload = Upload(source, task.recipients, progress)
     try:

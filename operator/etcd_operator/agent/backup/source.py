@@ -65,7 +65,7 @@ async def find_source(
         retryable = not is_cluster_replaced(answers, cluster_id=cluster_id)
         raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons}", retryable=retryable)
     try:
-        return await _start_snapshot(client, name, members[name], answers, with_hash=with_hash)
+        return await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
 
@@ -99,17 +99,17 @@ async def _wait_for_quorum(
         await asyncio.sleep(QUORUM_POLL_SECONDS)
 
 
-async def _start_snapshot(
+async def start_snapshot(
     client: EtcdClient, name: str, endpoint: Endpoint, answers: Mapping[str, MemberProbe], *, with_hash: bool
 ) -> SnapshotSource:
-    """Start a snapshot. Retry if a concurrent compaction invalidated the hash."""
+    """Start a snapshot. Retry if a concurrent compaction invalidated the hash. Raises `EtcdError`."""
     answer = answers[name]
     while True:
         # After a linearizable read, the member has applied every previously acknowledged write.
         keys, revision = await client.count(endpoint, serializable=not answer.linearizable)
         compacted = await compacted_revision(client, endpoint, revision)
         keys_hash = await _hash(client, endpoint, revision, compacted) if with_hash else None
-        chunks = snapshot(endpoint)
+        chunks = snapshot(endpoint, client.token(endpoint))
         try:
             block = await next_block(chunks)
             if block is None:

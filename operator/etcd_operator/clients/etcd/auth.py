@@ -10,6 +10,7 @@ from etcd_operator.core.etcd.auth import ROLE_PREFIX, AuthStatus, AuthStore, Per
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import ROOT_USER, Endpoint
 
+K = TypeVar("K")
 T = TypeVar("T")
 
 #: Each request is a Raft entry. Concurrent ones share a disk write.
@@ -54,15 +55,16 @@ async def read_auth_store(
             limits.check_count(marked | users, limits.MAX_MANAGED_USERS, "users and roles of the operator")
             return AuthStore(
                 status=status,
-                users=await _read_each(read_roles, sorted(users)),
-                roles=await _read_each(read_permissions, sorted(marked)),
+                users=await read_each(read_roles, sorted(users)),
+                roles=await read_each(read_permissions, sorted(marked)),
             )
     except TimeoutError:
         raise EtcdError(ErrorKind.TIMEOUT, "reading the users and roles timed out") from None
 
 
-async def _read_each(read: Callable[[str], Awaitable[T]], names: Sequence[str]) -> dict[str, T]:
-    results: dict[str, T] = {}
+async def read_each(read: Callable[[K], Awaitable[T]], names: Sequence[K]) -> dict[K, T]:
+    """Call `read` for each name, with a limited number of concurrent requests. Raises the first error."""
+    results: dict[K, T] = {}
     for start in range(0, len(names), _CONCURRENT_REQUESTS):
         batch = names[start : start + _CONCURRENT_REQUESTS]
         for name, result in zip(batch, await asyncio.gather(*map(read, batch), return_exceptions=True), strict=True):

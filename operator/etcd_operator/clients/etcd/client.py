@@ -3,6 +3,9 @@
 Each method calls one member and converts gRPC failures to `EtcdError`. The client does not retry or fail over, because
 callers target specific members. Idle connections are closed, so a cluster in steady state holds none. All timeouts are
 in seconds.
+
+The one exception is an endpoint with a `login`. If etcd denies a request, the client gets a new token from that member
+and repeats the request once. This covers both the first request and an expired token.
 """
 
 # ruff: noqa: ASYNC109 - timeouts are gRPC deadlines, which also make etcd stop working on the call
@@ -10,6 +13,7 @@ in seconds.
 import asyncio
 import contextlib
 import ipaddress
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -28,6 +32,8 @@ from etcd_operator.core.etcd.model import (
     Endpoint,
     KeyHash,
     KeyValue,
+    LeaseTime,
+    Login,
     Member,
     MemberList,
     MemberReport,
@@ -36,6 +42,10 @@ from etcd_operator.core.etcd.model import (
 
 #: Long enough to reuse a connection for all calls of one reconcile.
 IDLE_TIMEOUT_SECONDS = 3.0
+
+#: A login needs a quorum and a bcrypt comparison.
+_LOGIN_TIMEOUT_SECONDS = 5.0
+_AUTHENTICATE = ("Auth", "Authenticate")
 
 _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.enable_http_proxy", 0),  # Proxy environment variables must not apply to pod addresses.
@@ -76,11 +86,22 @@ class EtcdClient:
     Args:
         count: Metrics callback. Receives the method, such as "Status", and "ok" or the error kind after each call.
         idle: Seconds after which an unused connection is closed.
+        max_value_bytes: The limit for a `range` response with a single key.
     """
 
-    def __init__(self, *, count: Callable[[str, str], None] = _no_count, idle: float = IDLE_TIMEOUT_SECONDS) -> None:
+    def __init__(
+        self,
+        *,
+        count: Callable[[str, str], None] = _no_count,
+        idle: float = IDLE_TIMEOUT_SECONDS,
+        max_value_bytes: int = limits.MAX_DATA_BYTES,
+    ) -> None:
         self._count = count
         self._idle = idle
+        self._max_value_bytes = max_value_bytes
+        # Each member has its own tokens: it forgets them when it restarts, and expires those that it does not see.
+        self._tokens: dict[Endpoint, str] = {}
+        self._login_locks: defaultdict[Endpoint, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._connections: dict[_ConnectionKey, _Connection] = {}
         self._closing: set[asyncio.Task[None]] = set()
         self._closed = False
@@ -245,6 +266,42 @@ class EtcdClient:
         request = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=0, alarm=rpc.NOSPACE)
         await self._call(endpoint, "Maintenance", "Alarm", request, rpc.AlarmResponse, timeout)
 
+    async def is_write_blocked(self, endpoint: Endpoint, *, timeout: float = 5.0) -> bool:
+        """Return whether the member rejects writes because of a CORRUPT alarm. This requires a quorum.
+
+        The test revokes lease 0, which never exists. In etcd 3.4 and 3.5, a listed CORRUPT alarm has no effect after
+        a NOSPACE alarm was raised or disarmed (applierV3backend.Alarm in server/etcdserver/apply.go).
+        """
+        try:
+            await self._call(
+                endpoint, "Lease", "LeaseRevoke", rpc.LeaseRevokeRequest(ID=0), rpc.LeaseRevokeResponse, timeout
+            )
+        except EtcdError as error:
+            if error.kind not in (ErrorKind.CORRUPT, ErrorKind.NOT_FOUND):
+                raise
+            return error.kind == ErrorKind.CORRUPT
+        return False
+
+    # Leases
+
+    async def lease_ids(self, endpoint: Endpoint, *, timeout: float = 10.0) -> tuple[int, ...]:
+        """Return the IDs of the leases that the member knows, in ascending order. The read is not linearizable."""
+        key = (endpoint, limits.MAX_LEASE_LIST_BYTES)
+        content = await self._exchange(key, "Lease", "LeaseLeases", rpc.LeaseLeasesRequest(), timeout)
+        return tuple(sorted(lease.ID for lease in limits.parse_response(rpc.LeaseLeasesResponse, content).leases))
+
+    async def lease_time(self, endpoint: Endpoint, lease_id: int, *, timeout: float = 5.0) -> LeaseTime:
+        """Return a lease's time to live, as the leader sees it. An unknown lease is expired and was granted 0 s."""
+        request = rpc.LeaseTimeToLiveRequest(ID=lease_id)
+        response = await self._call(endpoint, "Lease", "LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse, timeout)
+        return LeaseTime(granted_seconds=response.grantedTTL, remaining_seconds=response.TTL)
+
+    async def renew_lease(self, endpoint: Endpoint, lease_id: int, *, timeout: float = 2.0) -> None:
+        """Renew a lease if it exists. For an expired lease, etcd responds only after it has revoked the lease."""
+        # The method is a stream. With one message in each direction, it is the same as a unary call on the wire.
+        request = rpc.LeaseKeepAliveRequest(ID=lease_id)
+        await self._call(endpoint, "Lease", "LeaseKeepAlive", request, rpc.LeaseKeepAliveResponse, timeout)
+
     # Users and roles. etcd sends all of these requests through Raft, so even the reads need a quorum.
 
     async def auth_status(self, endpoint: Endpoint, *, timeout: float = 2.0) -> AuthStatus:
@@ -252,6 +309,26 @@ class EtcdClient:
         response = await self._call(endpoint, "Auth", "AuthStatus", request, rpc.AuthStatusResponse, timeout)
         cluster_id = response.header.cluster_id
         return AuthStatus(cluster_id=cluster_id, enabled=response.enabled, revision=response.authRevision)
+
+    async def is_auth_enabled(self, endpoint: Endpoint, *, timeout: float = 5.0) -> bool:
+        """Return whether authentication is enabled. Unlike `auth_status`, this also works with etcd 3.4."""
+        try:
+            return (await self.auth_status(endpoint, timeout=timeout)).enabled
+        except EtcdError as error:
+            if "unknown method" not in error.detail:
+                raise
+        try:
+            await self._send((endpoint, limits.MAX_RESPONSE_BYTES), *_AUTHENTICATE, rpc.AuthenticateRequest(), timeout)
+        except EtcdError as error:
+            if "authentication is not enabled" in error.detail:
+                return False
+            if error.kind != ErrorKind.AUTH:
+                raise
+        return True
+
+    def token(self, endpoint: Endpoint) -> str:
+        """Return the token of the last request to the endpoint, or "" if none was needed."""
+        return self._tokens.get(endpoint, "")
 
     async def user_names(self, endpoint: Endpoint, *, timeout: float = 5.0) -> frozenset[str]:
         key = (endpoint, limits.MAX_NAME_LIST_BYTES)
@@ -302,15 +379,24 @@ class EtcdClient:
         return bytes(response.kvs[0].value) if response.kvs else None
 
     async def range(
-        self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, revision: int = 0, timeout: float = 10.0
+        self,
+        endpoint: Endpoint,
+        start: bytes,
+        end: bytes,
+        *,
+        limit: int,
+        revision: int = 0,
+        keys_only: bool = False,
+        timeout: float = 10.0,
     ) -> Page:
         """Read up to `limit` keys in [start, end) at `revision` (0 for the latest). The read is linearizable."""
-        request = rpc.RangeRequest(key=start, range_end=end, limit=limit, revision=revision)
-        content = await self._exchange((endpoint, limits.MAX_DATA_BYTES), "KV", "Range", request, timeout)
+        request = rpc.RangeRequest(key=start, range_end=end, limit=limit, revision=revision, keys_only=keys_only)
+        max_bytes = self._max_value_bytes if limit == 1 else limits.MAX_DATA_BYTES
+        content = await self._exchange((endpoint, max_bytes), "KV", "Range", request, timeout)
         limits.check_key_count(content, limit)
         response = limits.parse_response(rpc.RangeResponse, content)
         limits.check_count(response.kvs, limit, "keys")
-        pairs = tuple(KeyValue(key=pair.key, value=pair.value, lease=pair.lease) for pair in response.kvs)
+        pairs = tuple(_key_value(pair) for pair in response.kvs)
         return Page(pairs=pairs, more=bool(response.more), revision=int(response.header.revision))
 
     async def count(
@@ -332,12 +418,40 @@ class EtcdClient:
         return limits.parse_response(response_type, content)
 
     async def _exchange(self, key: _ConnectionKey, service: str, method: str, request: Any, timeout: float) -> bytes:
-        """Make one call, and return the response without parsing it."""
+        """Make a call, log in if etcd requires it, and return the response without parsing it."""
+        endpoint, _ = key
+        if endpoint.login is None:
+            return await self._send(key, service, method, request, timeout)
+        token = self.token(endpoint)
+        try:
+            return await self._send(key, service, method, request, timeout, token)
+        except EtcdError as error:
+            if not error.needs_token:
+                raise
+        # A password check is slow by design, so concurrent calls share one.
+        async with self._login_locks[endpoint]:
+            if self.token(endpoint) == token:
+                self._tokens[endpoint] = await self._authenticate(endpoint, endpoint.login)
+        return await self._send(key, service, method, request, timeout, self.token(endpoint))
+
+    async def _authenticate(self, endpoint: Endpoint, login: Login) -> str:
+        request = rpc.AuthenticateRequest(name=login.user, password=login.password)
+        key = (endpoint, limits.MAX_RESPONSE_BYTES)
+        content = await self._send(key, *_AUTHENTICATE, request, _LOGIN_TIMEOUT_SECONDS)
+        token: str = limits.parse_response(rpc.AuthenticateResponse, content).token
+        if not (token.isascii() and token.isprintable()):
+            raise limits.invalid_response("has an invalid token")
+        return token
+
+    async def _send(
+        self, key: _ConnectionKey, service: str, method: str, request: Any, timeout: float, token: str = ""
+    ) -> bytes:
         connection = self._connect(key)
         connection.calls += 1
         result, error, outcome = b"", None, "cancelled"
         try:
-            result, error = await _call_unary(connection.channel, f"/etcdserverpb.{service}/{method}", request, timeout)
+            path = f"/etcdserverpb.{service}/{method}"
+            result, error = await _call_unary(connection.channel, path, request, timeout, token)
             outcome = error.kind if error else "ok"
         finally:
             connection.calls -= 1
@@ -383,7 +497,9 @@ class EtcdClient:
         task.add_done_callback(self._closing.discard)
 
 
-async def _call_unary(channel: Any, path: str, request: Any, timeout: float) -> tuple[bytes, EtcdError | None]:
+async def _call_unary(
+    channel: Any, path: str, request: Any, timeout: float, token: str
+) -> tuple[bytes, EtcdError | None]:
     """Make one call and return (response, None) or (b"", error).
 
     Raising the error here would keep the call and its channel referenced. A referenced channel keeps reconnecting even
@@ -391,7 +507,7 @@ async def _call_unary(channel: Any, path: str, request: Any, timeout: float) -> 
     """
     try:
         call = channel.unary_unary(path, request_serializer=type(request).SerializeToString)
-        return await call(request, timeout=timeout), None
+        return await call(request, timeout=timeout, metadata=token_metadata(token)), None
     except grpc.aio.AioRpcError as error:
         return b"", error_from(error.code().name, error.details() or "")
     except grpc.aio.UsageError as error:  # the channel was closed by `aclose` before the call
@@ -402,6 +518,11 @@ async def _call_unary(channel: Any, path: str, request: Any, timeout: float) -> 
             raise
         # gRPC raises CancelledError when `aclose` closes the channel, although the caller was not canceled.
         return b"", EtcdError(ErrorKind.UNAVAILABLE, "the client is closing")
+
+
+def token_metadata(token: str) -> tuple[tuple[str, str], ...] | None:
+    """Return the gRPC metadata that presents a token to etcd, or None for ""."""
+    return (("token", token),) if token else None
 
 
 async def _close_channel(channel: Any) -> None:
@@ -423,7 +544,7 @@ def open_channel(endpoint: Endpoint, api: Any, extra_options: Sequence[tuple[str
         options.append(("grpc.ssl_target_name_override", endpoint.server_name))
     identity = endpoint.tls
     limits.check_identity(identity)
-    credentials = grpc.ssl_channel_credentials(identity.ca, identity.key, identity.cert)
+    credentials = grpc.ssl_channel_credentials(identity.ca or None, identity.key, identity.cert)
     return api.secure_channel(target, credentials, options=options)
 
 
@@ -461,6 +582,17 @@ def _auth_request(change: AuthChange) -> Any:
         Action.DISABLE: rpc.AuthDisableRequest(),
     }
     return requests[change.action]
+
+
+def _key_value(message: Any) -> KeyValue:
+    return KeyValue(
+        key=message.key,
+        value=message.value,
+        lease=message.lease,
+        create_revision=message.create_revision,
+        mod_revision=message.mod_revision,
+        version=message.version,
+    )
 
 
 def _member(message: Any) -> Member:

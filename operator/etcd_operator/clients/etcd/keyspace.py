@@ -2,7 +2,7 @@
 
 import asyncio
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
@@ -10,7 +10,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.limits import MAX_DATA_BYTES, invalid_response
 from etcd_operator.core.apiserver.arguments import normalize_prefix
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Comparison, Endpoint, KeyspaceSummary, TLSIdentity, bracket_ipv6, hex_id
+from etcd_operator.core.etcd.model import Comparison, Endpoint, KeyspaceSummary, Page, TLSIdentity, bracket_ipv6, hex_id
 
 #: A Kubernetes object has a few kilobytes, and a response is limited to 4 MiB.
 KEYS_PER_PAGE = 200
@@ -125,15 +125,8 @@ async def hash_keyspace(etcd: EtcdClient, endpoint: Endpoint, prefix: str) -> Ke
     """
     start = f"{prefix.rstrip('/')}/".encode()
     end = start[:-1] + bytes([start[-1] + 1])
-    digest, keys, revision, cursor, limit = hashlib.sha256(), 0, 0, start, KEYS_PER_PAGE
-    while True:
-        try:
-            page = await etcd.range(endpoint, cursor, end, limit=limit, revision=revision)
-        except EtcdError as error:
-            if limit == 1 or error.kind in CONNECTION_ERROR_KINDS:
-                raise
-            limit = max(1, limit // 8)  # The response may have been too large.
-            continue
+    digest, keys, revision = hashlib.sha256(), 0, 0
+    async for page in read_pages(etcd, endpoint, start, end):
         revision = revision or page.revision
         for pair in page.pairs:
             if pair.lease:
@@ -141,14 +134,46 @@ async def hash_keyspace(etcd: EtcdClient, endpoint: Endpoint, prefix: str) -> Ke
             keys += 1
             for part in (pair.key.removeprefix(start), pair.value):
                 digest.update(len(part).to_bytes(8) + part)
+        del page  # Free it before the next page arrives.
+    return KeyspaceSummary(keys=keys, revision=revision, digest=digest.hexdigest())
+
+
+async def read_pages(
+    etcd: EtcdClient,
+    endpoint: Endpoint,
+    start: bytes,
+    end: bytes,
+    *,
+    revision: int | None = None,
+    max_keys: int = KEYS_PER_PAGE,
+    keys_only: bool = False,
+) -> AsyncIterator[Page]:
+    """Yield the keys in [start, end) in at least one page. The page size adapts to the values. Raises `EtcdError`.
+
+    Args:
+        revision: None reads all pages at the revision of the first. 0 reads each at the latest revision.
+        max_keys: The limit for a page. etcd loads all of a page's values, even if the response is then too large.
+    """
+    cursor, limit = start, KEYS_PER_PAGE
+    while True:
+        try:
+            page = await etcd.range(endpoint, cursor, end, limit=limit, revision=revision or 0, keys_only=keys_only)
+        except EtcdError as error:
+            if limit == 1 or error.kind in CONNECTION_ERROR_KINDS:
+                raise
+            limit = max(1, limit // 8)  # The response may have been too large.
+            continue
+        if revision is None:
+            revision = page.revision
+        yield page
         if not page.more:
-            return KeyspaceSummary(keys=keys, revision=revision, digest=digest.hexdigest())
+            return
         if not page.pairs or page.pairs[-1].key < cursor:
             raise invalid_response("announces more keys, but does not advance")
         cursor = page.pairs[-1].key + b"\0"
-        if sum(len(pair.value) for pair in page.pairs) < MAX_DATA_BYTES / 4:
-            limit = min(KEYS_PER_PAGE, 2 * limit)
-        del page  # Free it before the next page arrives.
+        if sum(len(pair.key) + len(pair.value) for pair in page.pairs) < MAX_DATA_BYTES / 4:
+            limit = min(max_keys, 2 * limit)
+        del page
 
 
 async def hash_keyspace_with_failover(

@@ -16,6 +16,10 @@ from etcd_operator.core.etcd.model import TLSIdentity
 MAX_RESPONSE_BYTES = 32 * KIB
 #: For a page of keys or a part of a snapshot. etcd's default limit for a value is 1.5 MiB.
 MAX_DATA_BYTES = 4 * MIB
+#: For a single key in a migration, whose source may allow larger values. It applies only in helper pods.
+MAX_MIGRATED_VALUE_BYTES = 32 * MIB
+#: For the list of all leases. A lease takes up to 13 bytes.
+MAX_LEASE_LIST_BYTES = 2 * MIB
 #: For the headers or the trailers of a response, which include the error message.
 MAX_METADATA_BYTES = 16 * KIB
 #: For the members, the alarms or the errors in one response. The operator runs at most seven members.

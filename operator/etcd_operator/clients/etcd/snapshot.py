@@ -11,7 +11,7 @@ from typing import Any
 import grpc
 from aetcd import rpc
 
-from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.clients.etcd.client import open_channel, token_metadata
 from etcd_operator.clients.etcd.limits import MAX_DATA_BYTES
 from etcd_operator.core.etcd.errors import error_from
 from etcd_operator.core.etcd.model import Endpoint
@@ -31,15 +31,16 @@ _STREAM_OPTIONS = (
 Block = tuple[bytes, int]
 
 
-async def snapshot(endpoint: Endpoint) -> AsyncGenerator[Block, None]:
+async def snapshot(endpoint: Endpoint, token: str = "") -> AsyncGenerator[Block, None]:
     """Yield the database in blocks of about `BLOCK_BYTES`, followed by its 32-byte checksum. Raises `EtcdError`.
 
     Read promptly: etcd preserves the state from the start of the call, so concurrent writes use additional space.
     The call has no deadline. Canceling a read or closing the generator ends it.
+    For an endpoint with a login, pass `EtcdClient.token`. etcd checks it only at the start.
     """
     loop = asyncio.get_running_loop()
     with open_channel(endpoint, grpc, _STREAM_OPTIONS, max_bytes=MAX_DATA_BYTES) as channel:
-        responses = rpc.MaintenanceStub(channel).Snapshot(rpc.SnapshotRequest())
+        responses = rpc.MaintenanceStub(channel).Snapshot(rpc.SnapshotRequest(), metadata=token_metadata(token))
         next_block = loop.run_in_executor(None, _read_block, responses)
         try:
             while block := await next_block:

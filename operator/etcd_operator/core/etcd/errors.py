@@ -141,6 +141,12 @@ class EtcdError(Exception):
             self.kind == ErrorKind.NO_LEADER and "timed out" in self.detail
         )
 
+    @property
+    def needs_token(self) -> bool:
+        """Whether a new token may help. A JSON Web Token is rejected after any change of a user or role."""
+        outdated = ("revision of auth store is old", "revision in header is old")
+        return self.kind == ErrorKind.AUTH or any(text in self.detail for text in outdated)
+
     def __repr__(self) -> str:
         return f"EtcdError({self.kind!r}, {self.message!r})"
 

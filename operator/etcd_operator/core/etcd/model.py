@@ -4,7 +4,7 @@ Cluster and member IDs are integers, as in etcd. `hex_id` formats them for displ
 """
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 
@@ -28,7 +28,10 @@ def bracket_ipv6(host: str) -> str:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TLSIdentity:
-    """A CA bundle and client key pair in PEM. `cert` and `key` are None if etcd requires no client certificate."""
+    """A CA bundle and client key pair in PEM. `cert` and `key` are None if etcd requires no client certificate.
+
+    An empty `ca` selects gRPC's default roots.
+    """
 
     ca: bytes
     cert: bytes | None = None
@@ -40,6 +43,14 @@ class TLSIdentity:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Login:
+    """An etcd user and its password, which must not be logged."""
+
+    user: str
+    password: str = field(repr=False)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Endpoint:
     """The client endpoint of one member.
 
@@ -47,11 +58,13 @@ class Endpoint:
         address: `host:port`. An IP address (IPv6 in brackets) is dialed without name resolution.
         server_name: Name to verify in the member's certificate, or None to use the host.
         tls: None for plain text.
+        login: Used if etcd denies a request without it.
     """
 
     address: str
     server_name: str | None = None
     tls: TLSIdentity | None = None
+    login: Login | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -61,6 +74,17 @@ class KeyValue:
     key: bytes
     value: bytes
     lease: int
+    create_revision: int
+    mod_revision: int
+    version: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseTime:
+    """A lease's time to live. `remaining_seconds` is rounded toward zero, and is negative after the lease expired."""
+
+    granted_seconds: int
+    remaining_seconds: int
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -53,6 +53,7 @@ class CheckTask:
     """Inspect the source without changing it. Problems of the source are part of the `CheckResult`.
 
     Attributes:
+        target: The later pods must reach the target, so the check tries it too. None skips this.
         target_cluster_id: The source must have another ID.
         fence_id: A fence that is not a blocker because it belongs to this migration, or 0.
         own_pod: `NAMESPACE/NAME` of the check pod. The source holds the host cluster's data if it stores this pod. The
@@ -64,6 +65,7 @@ class CheckTask:
     subcommand: ClassVar[str] = "migration-check"
 
     source: Connection
+    target: Connection | None = None
     target_cluster_id: str = ""
     fence_id: int = 0
     own_pod: str = ""
@@ -88,6 +90,7 @@ class CheckReason(StrEnum):
     HOST_CLUSTER = "SourceIsHostCluster"
     WRONG_KUBERNETES_CLUSTER = "WrongKubernetesCluster"
     ONLY_SERVICE_ENDPOINTS = "OnlyServiceEndpoints"
+    TARGET_UNREACHABLE = "TargetUnreachable"
     # Warnings
     MEMBER_UNREACHABLE = "SourceMemberUnreachable"
     NO_DIRECT_ENDPOINT = "NoDirectEndpoint"

@@ -459,7 +459,7 @@ async def test_snapshot_that_never_starts_times_out(monkeypatch: pytest.MonkeyPa
     async def fake_ask(*_: Any) -> dict[str, MemberProbe]:
         return {"a-0": answer(1)}
 
-    async def hangs(_: Endpoint) -> AsyncIterator[tuple[bytes, int]]:
+    async def hangs(*_: object) -> AsyncIterator[tuple[bytes, int]]:
         try:
             await asyncio.sleep(60)
             yield b"", 0

@@ -1,0 +1,144 @@
+"""Inspect the source of a migration. No key, lease, user or alarm changes."""
+
+import asyncio
+import hashlib
+import time
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Any
+
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.migration import assessment
+from etcd_operator.agent.migration.assessment import Answers, reports_of
+from etcd_operator.agent.migration.cluster import open_client, read_task
+from etcd_operator.agent.migration.content import MAX_KEYS_PER_PAGE, UNBOUNDED, encode_keys
+from etcd_operator.agent.migration.credentials import Credentials
+from etcd_operator.agent.migration.fence import alarm_blocker
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.keyspace import read_pages
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, MemberReport, hex_id
+from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, Connection, Finding, SourceFacts
+
+#: How long the check reads values to measure the rate.
+SAMPLE_SECONDS = 2.0
+STATUS_TIMEOUT_SECONDS = 3.0
+
+
+async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
+    """Return the facts about the source, with its blockers and warnings."""
+    try:
+        credentials = Credentials.read(task.source)
+    except AgentError as error:
+        return CheckResult(blockers=(Finding(reason=CheckReason.INVALID_CREDENTIALS, message=str(error)),))
+    answers = await _read_statuses(client, credentials, task.source.endpoints)
+    if blocker := assessment.connection_blocker(task, answers):
+        return CheckResult(blockers=(blocker,))
+    reports = reports_of(answers)
+    errors: list[EtcdError] = []
+    # A lagging member would only time out.
+    for url in sorted(reports, key=lambda url: (reports[url].is_learner, -reports[url].raft_applied_index)):
+        try:
+            return await _inspect(task, client, credentials, answers, url)
+        except EtcdError as error:
+            errors.append(error)
+            if error.kind == ErrorKind.AUTH:
+                return CheckResult(blockers=(assessment.read_blocker(error),))
+    return CheckResult(blockers=(assessment.read_blocker(errors[0]),))
+
+
+async def _read_statuses(client: EtcdClient, credentials: Credentials, urls: Sequence[str]) -> Answers:
+    async def read(url: str) -> MemberReport | EtcdError:
+        try:
+            return await client.status(credentials.endpoint(url), timeout=STATUS_TIMEOUT_SECONDS)
+        except EtcdError as error:
+            return error
+
+    return dict(zip(urls, await asyncio.gather(*map(read, urls)), strict=True))
+
+
+async def _inspect(
+    task: CheckTask, client: EtcdClient, credentials: Credentials, given_answers: Answers, url: str
+) -> CheckResult:
+    """Read everything else from the member at `url`. Raises `EtcdError`."""
+    endpoint, given = credentials.endpoint(url), task.source.endpoints
+    alarms = await client.alarms(endpoint, timeout=5.0)  # This proves a quorum. A member list from etcd 3.4 does not.
+    await client.user_names(endpoint)  # Only root may do this, and take a snapshot.
+    members = await client.members(endpoint, linearizable=True)
+    answers = {**given_answers, **await _read_statuses(client, credentials, assessment.advertised_urls(given, members))}
+    reports = [report for report in reports_of(answers).values() if report.cluster_id == members.cluster_id]
+    if not reports:
+        raise EtcdError(ErrorKind.OTHER, f"{url} leads to more than one etcd cluster")
+    keys, revision = await client.count(endpoint)
+    facts = SourceFacts(
+        cluster_id=hex_id(members.cluster_id),
+        version=max((report.version for report in reports), key=assessment.version_key),
+        members=len(members.voters),
+        size_bytes=max(report.db_size for report in reports),
+        size_in_use_bytes=max(report.db_size_in_use for report in reports),
+        keys=keys,
+        revision=revision,
+        leases=len(await client.lease_ids(endpoint)),
+        auth_enabled=await client.is_auth_enabled(endpoint),
+        read_seconds=await _estimate_read_seconds(client, endpoint, keys),
+        endpoints=assessment.choose_endpoints(given, answers, members),
+    )
+    is_host_cluster = bool(task.own_pod) and await _stores_pod(client, endpoint, task.own_pod)
+    blockers = [
+        assessment.host_cluster_blocker() if is_host_cluster else None,
+        alarm_blocker(alarms, task.fence_id),
+        assessment.version_blocker([report.version for report in reports]),
+        assessment.endpoint_blocker(answers, members),
+        await _check_target(client, task.target) if task.target else None,
+    ]
+    warnings = list(assessment.endpoint_warnings(given, answers, members))
+    if task.kubernetes_uid and (finding := await _check_kubernetes(task, client, endpoint)):
+        if finding.reason == CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED:
+            warnings.append(finding)
+        else:
+            blockers.append(finding)
+    return CheckResult(facts=facts, blockers=tuple(filter(None, blockers)), warnings=tuple(warnings))
+
+
+async def _estimate_read_seconds(client: EtcdClient, endpoint: Endpoint, keys: int) -> float:
+    """Read and hash the first keys as the verification does, and extrapolate to all keys."""
+    started, sampled = time.monotonic(), 0
+    async for page in read_pages(client, endpoint, UNBOUNDED, UNBOUNDED, revision=0, max_keys=MAX_KEYS_PER_PAGE):
+        hashlib.sha256(encode_keys(page.pairs))
+        sampled += len(page.pairs)
+        if time.monotonic() - started > SAMPLE_SECONDS:
+            break
+    return round((time.monotonic() - started) * max(1, keys / max(sampled, 1)), 3)
+
+
+async def _stores_pod(client: EtcdClient, endpoint: Endpoint, pod: str) -> bool:
+    """Return whether a key has the pod's name. A kube-apiserver can use any prefix, so this reads all key names."""
+    suffix = f"/pods/{pod}".encode()
+    pages = read_pages(client, endpoint, UNBOUNDED, UNBOUNDED, revision=0, max_keys=MAX_KEYS_PER_PAGE, keys_only=True)
+    async for page in pages:
+        if any(pair.key.endswith(suffix) for pair in page.pairs):
+            return True
+    return False
+
+
+async def _check_kubernetes(task: CheckTask, client: EtcdClient, endpoint: Endpoint) -> Finding | None:
+    key = f"/{task.kubernetes_prefix.strip('/')}/namespaces/kube-system".replace("//", "/")
+    page = await client.range(endpoint, key.encode(), key.encode() + b"\0", limit=1)
+    return assessment.kubernetes_finding(key, page.pairs[0].value if page.pairs else None, task.kubernetes_uid)
+
+
+async def _check_target(client: EtcdClient, target: Connection) -> Finding | None:
+    answers = await _read_statuses(client, Credentials.read(target), target.endpoints)
+    if reports_of(answers):
+        return None
+    message = (
+        "The migration's pods cannot reach the target, so they could not verify the copy."
+        f" Check the NetworkPolicies in this namespace. {assessment.describe_errors(answers)}"
+    )
+    return Finding(reason=CheckReason.TARGET_UNREACHABLE, message=message)
+
+
+async def main() -> dict[str, Any]:
+    """Run the task in the environment."""
+    async with open_client() as client:
+        return asdict(assessment.fit_result(await check(read_task(CheckTask), client)))
