@@ -75,12 +75,21 @@ async def keys(member: Member) -> object:
     return await member.client.range(member.endpoint, b"a", b"b", limit=200)
 
 
+async def leases(member: Member) -> object:
+    return await member.client.lease_ids(member.endpoint)
+
+
 def one_member(**fields: Any) -> bytes:
     return bytes(rpc.MemberListResponse(members=[fields]).SerializeToString())
 
 
 def report(**fields: Any) -> bytes:
     return bytes(rpc.StatusResponse(**fields).SerializeToString())
+
+
+def unknown_field(size: int) -> bytes:
+    """Return a message of about 1 to 2 MiB that has only field 15."""
+    return b"\x7a" + bytes(rpc.PutRequest(key=bytes(size - 4)).SerializeToString())[1:]
 
 
 #: Name -> (call, the response with a given amount, the largest amount).
@@ -93,6 +102,7 @@ LIMITS: dict[str, tuple[Call, Callable[[int], bytes], int]] = {
     "errors": (status, lambda n: report(errors=[""] * n), limits.MAX_ENTRIES),
     "version": (status, lambda n: report(version="3" * n), limits.MAX_VERSION_CHARS),
     "keys": (keys, lambda n: EMPTY_ENTRY * n, 200),
+    "leases": (leases, unknown_field, limits.MAX_LEASE_LIST_BYTES),
     "page": (
         keys,
         lambda n: rpc.RangeResponse(kvs=[{"value": bytes(n - 10)}]).SerializeToString(),
