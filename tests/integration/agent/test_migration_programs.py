@@ -434,7 +434,9 @@ async def test_check_reports_each_problem_and_changes_nothing(
 
 
 @pytest.mark.parametrize("version", SOURCE_VERSIONS)
-async def test_source_with_authentication_needs_root(tmp_path: Path, version: str, client: EtcdClient) -> None:
+async def test_source_with_authentication_needs_root(
+    tmp_path: Path, version: str, client: EtcdClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with foreign_etcd(tmp_path, version) as source:
         unneeded = replace(source.connection, password_folder=source.login_folder("root", PASSWORD))
         assert reasons(await check(CheckTask(source=unneeded), client)) == ([], [])
@@ -449,6 +451,7 @@ async def test_source_with_authentication_needs_root(tmp_path: Path, version: st
         ):
             connection = replace(source.connection, password_folder=folder)
             assert reasons(await check(CheckTask(source=connection), client)) == ([reason], [])
+        monkeypatch.setattr(cluster, "SOURCE_TIMEOUT_SECONDS", 1.0)
         with fails_with(ErrorCode.ETCD_ERROR, "denied"):
             await copy(replace(task, source=connection), Folder(tmp_path / "store"), client, Progress())
         assert await client.alarms(source.endpoint()) == ()

@@ -6,7 +6,7 @@ from dataclasses import asdict, replace
 from urllib.parse import urlsplit
 
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Member, MemberList, MemberReport, hex_id
+from etcd_operator.core.etcd.model import MemberList, MemberReport, hex_id
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.migration.protocol import (
     MAX_ENDPOINTS,
@@ -158,14 +158,15 @@ def _direct_urls(answers: Answers, members: MemberList) -> list[str]:
     """Return the URLs whose host belongs to the member that responded, and is not the name of a Service."""
     direct = []
     for url, report in _voter_reports(answers, members).items():
-        owners = [member.id for member in members.members if _has_address(member, url)]
-        if owners == [report.member_id] and not _is_service(url):
+        if _owner_ids(url, members) == [report.member_id] and not _is_service(url):
             direct.append(url)
     return direct
 
 
-def _has_address(member: Member, url: str) -> bool:
-    return url in member.client_urls or _host(url) in map(_host, member.peer_urls)
+def _owner_ids(url: str, members: MemberList) -> list[int]:
+    """Return the members that advertise the URL, or else those that have its host as their peer address."""
+    advertising = [member.id for member in members.members if url in member.client_urls]
+    return advertising or [member.id for member in members.members if _host(url) in map(_host, member.peer_urls)]
 
 
 def _is_service(url: str) -> bool:

@@ -22,6 +22,8 @@ SOURCE_TIMEOUT_SECONDS = 30.0
 #: How often a request is tried in a cluster that has a working member.
 MAX_ATTEMPTS = 10
 RETRY_SECONDS = 0.1
+#: Each denied request causes a login, which costs the member a bcrypt comparison.
+DENIED_RETRY_SECONDS = 1.0
 #: The other endpoints are tried if the preferred one has not responded after this time.
 HEAD_START_SECONDS = 0.25
 
@@ -99,8 +101,9 @@ class Cluster:
                     return await self.read_member(url)
                 except EtcdError as error:
                     self._record_error(url, error.message)
+                    delay = DENIED_RETRY_SECONDS if error.kind == ErrorKind.AUTH else RETRY_SECONDS
                 preferred_failed.set()
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(delay)
 
         try:
             async with asyncio.timeout(self._timeout_seconds):
@@ -108,7 +111,7 @@ class Cluster:
         except TimeoutError:
             is_replaced = self._foreign_urls == set(self.endpoints)
             code = ErrorCode.WRONG_CLUSTER if is_replaced else ErrorCode.ETCD_ERROR
-            message = f"No member of the {self.role} is available and has a quorum. {self._describe_errors()}"
+            message = f"No member of the {self.role} can be used. {self._describe_errors()}"
             raise AgentError(code, message) from None
         self._errors.pop(member.url, None)
         self.endpoints = {member.url: member.endpoint, **self.endpoints}

@@ -185,7 +185,8 @@ class Folder:
                 partial.replace(path)
                 sync_path(self._folder)
         finally:
-            partial.unlink(missing_ok=True)
+            with suppress(OSError):  # On a read-only volume, this would hide the error of the write.
+                partial.unlink()
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
         path = self._folder / name
