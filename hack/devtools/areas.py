@@ -14,7 +14,7 @@ KEYWORDS = {
     "linearizability": ("linearizability", "storm"),
     "maintenance": ("defragmentation", "compaction", "quota"),
     "membership": ("membership", "members", "member", "scale", "bootstrap", "create", "adoption"),
-    "migration": ("migration", "migrations", "migrate", "fence", "import"),
+    "migration": ("migration", "migrations", "migrate", "fence"),
     "monitoring": ("monitoring", "metrics", "alerts"),
     "network": ("network",),
     "proxy": ("proxy", "gateway"),

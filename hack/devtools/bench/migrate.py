@@ -95,14 +95,12 @@ def _write_objects(cluster: kube.Cluster, mib: int) -> None:
 def time_baseline(guest: Guest) -> float:
     """Restore the stacked etcd from its own snapshot, and return the write gap in seconds."""
     nodes = guest.local.nodes
-    pods = {component: guest.wait_for_static_pods(component) for component in ("kube-apiserver", "etcd")}
+    containers = {component: guest.wait_for_static_pods(component) for component in ("kube-apiserver", "etcd")}
     peer_urls = {node.name: f"https://{node.address}:2380" for node in nodes}
     members = ",".join(f"{name}={url}" for name, url in peer_urls.items())
 
     def stop(node: Node, component: str) -> None:
-        (status,) = pods[component][node.name]["status"]["containerStatuses"]
-        container = status["containerID"].removeprefix("containerd://")
-        guest.run(node, _STOP.format(component=component, container=container))
+        guest.run(node, _STOP.format(component=component, container=containers[component][node.name]))
 
     def restore(node: Node) -> None:
         stop(node, "etcd")
@@ -117,14 +115,14 @@ def time_baseline(guest: Guest) -> float:
         list(threads.map(restore, nodes))
     load.check()
     print(f"baseline  {load.longest_gap:6.2f} s", flush=True)
+    guest.wait_for_static_pods("kube-apiserver", replacing=containers["kube-apiserver"].values())
     return load.longest_gap
 
 
 def _migrate(guest: Guest, migration: Migration) -> ApiLoad:
     """Run the migration under load, and print the time of each phase."""
-    time.sleep(SETTLE_SECONDS)
-    guest.wait_for_static_pods("kube-apiserver")
     migration.start(*source_arguments(guest.local))
+    time.sleep(SETTLE_SECONDS)
     with ApiLoad(cluster=guest.cluster) as load, migration.cutover():
         migration.wait_phase("Completed")
     print(migration.timeline(), flush=True)

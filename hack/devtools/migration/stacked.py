@@ -3,7 +3,7 @@
 import json
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -42,6 +42,11 @@ def source_arguments(local: LocalCluster) -> list[str | Path]:
     ]
 
 
+def container_id(pod: kube.Manifest) -> str:
+    """Return containerd's ID for the only container of a started pod."""
+    return str(pod["status"]["containerStatuses"][0]["containerID"]).removeprefix("containerd://")
+
+
 def etcd_servers(node: Node) -> str:
     """Return `--etcd-servers` from the node's kube-apiserver manifest, or "" if there is none."""
     with suppress(FileNotFoundError):
@@ -73,17 +78,25 @@ class Guest:
         response = self.run(self.local.nodes[0], f"{ETCDCTL} get / --write-out=json")
         return int(json.loads(response)["header"]["revision"])
 
-    def wait_for_static_pods(self, component: str) -> dict[str, kube.Manifest]:
-        """Return the mirror pods of a control plane component by node name, once all are ready. Raises kube.Timeout."""
+    def wait_for_static_pods(self, component: str, *, replacing: Collection[str] = ()) -> dict[str, str]:
+        """Wait until a control plane component is ready on all nodes. Return its container IDs by node name.
+
+        `replacing` has the IDs of containers that must be gone, because a stopped container is reported as ready for
+        some time. Raises kube.Timeout.
+        """
+
+        def ready_containers(pods: kube.Snapshot) -> dict[str, str]:
+            return {pod["spec"]["nodeName"]: container_id(pod) for pod in pods.values() if kube.is_ready_pod(pod)}
+
         pods = self.cluster.wait_for(
-            lambda pods: sum(map(kube.is_ready_pod, pods.values())) == len(self.local.nodes),
+            lambda pods: len(set(ready_containers(pods).values()) - set(replacing)) == len(self.local.nodes),
             "pods",
             "kube-system",
             labels=f"component={component}",
             timeout=READY_TIMEOUT_SECONDS,
             what=f"{component} to be ready on all nodes",
         )
-        return {pod["spec"]["nodeName"]: pod for pod in pods.values()}
+        return ready_containers(pods)
 
     def report(self) -> str:
         """Describe the pods, each node's static pods, and the logs of the node agents."""

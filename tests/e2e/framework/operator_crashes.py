@@ -2,6 +2,7 @@
 
 from devtools import environment
 from devtools.migration.driver import CUTOVER_PHASES, Migration
+from devtools.migration.stacked import container_id
 from e2e.framework.cluster import OPERATOR, Cluster, Manifest
 from localcluster.cluster import Cluster as LocalCluster
 
@@ -32,9 +33,7 @@ def _kill_leader(cluster: Cluster, local: LocalCluster) -> str:
     assert leader, "No operator pod holds the Lease."
     pod = cluster.get("pods", OPERATOR, leader)
     assert pod is not None
-    (status,) = pod["status"]["containerStatuses"]
-    container = status["containerID"].removeprefix("containerd://")
-    kill = ["ctr", "-n", "k8s.io", "tasks", "kill", "--all", "--signal", "SIGKILL", container]
+    kill = ["ctr", "-n", "k8s.io", "tasks", "kill", "--all", "--signal", "SIGKILL", container_id(pod)]
     result = local.exec(pod["spec"]["nodeName"], kill)
     assert result.returncode == 0, result
     # A new pod has no restart backoff.

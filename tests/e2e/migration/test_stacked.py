@@ -13,10 +13,10 @@ import pytest
 import yaml
 
 from devtools import environment
-from devtools.kube import Cluster, Manifest, condition_of, is_ready_pod, is_true
+from devtools.kube import Cluster, condition_of, is_true
 from devtools.migration.api_load import ApiLoad
 from devtools.migration.driver import Migration, open_migration
-from devtools.migration.stacked import STACKED_SERVERS, Guest, etcd_servers, open_guest, source_arguments
+from devtools.migration.stacked import STACKED_SERVERS, Guest, container_id, etcd_servers, open_guest, source_arguments
 from e2e.framework.cluster import Etcd, fresh_namespace
 from e2e.framework.hosted import Binding
 from e2e.framework.operator_crashes import crash_operator_in_each_phase
@@ -111,7 +111,7 @@ def workload_containers(guest: Guest) -> set[str]:
     """Return the IDs of the workload's containers that really run. A pod's status can be stale after an outage."""
     running = set()
     for pod in guest.cluster.list("pods", "default", labels="app=workload"):
-        container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+        container = container_id(pod)
         tasks = guest.run(guest.local.node(pod["spec"]["nodeName"]), "ctr -n k8s.io tasks list")
         if re.search(rf"^{container}\s.*RUNNING", tasks, re.MULTILINE):
             running.add(container)
@@ -124,10 +124,6 @@ def cluster_configuration(guest: Guest) -> str:
     return str(config_map["data"]["ClusterConfiguration"])
 
 
-def api_server_container(pod: Manifest) -> str:
-    return str(pod["status"]["containerStatuses"][0]["containerID"])
-
-
 def agent_pods(guest: Guest) -> set[str]:
     """Return the UIDs of the node agents."""
     pods = guest.cluster.list("pods", "kube-system", labels="app.kubernetes.io/name=etcd-node-agent")
@@ -137,7 +133,13 @@ def agent_pods(guest: Guest) -> set[str]:
 def test_host_cluster_is_refused(attempt: Migration, etcd: Etcd, local: LocalCluster) -> None:
     status = attempt.start(*source_arguments(local), exit_code=1)
     assert status["phase"] == "Blocked"
-    assert any("HostCluster" in blocker["reason"] for blocker in status["blockers"]), status["blockers"]
+    # The binding recognizes the kubeconfig, and the check pod recognizes the data.
+    attempt.wait(
+        lambda status: (
+            {"HostCluster", "SourceIsHostCluster"} <= {item["reason"] for item in status.get("blockers", ())}
+        ),
+        what="both checks to refuse the host cluster",
+    )
 
 
 def test_plain_binding_is_refused_and_points_to_the_migration(etcd: Etcd, guest: Guest) -> None:
@@ -166,6 +168,7 @@ def test_preflight_changes_nothing(attempt: Migration, etcd: Etcd, guest: Guest)
 
 def test_node_failure_before_the_target_opens_aborts(attempt: Migration, etcd: Etcd, guest: Guest) -> None:
     containers = workload_containers(guest)
+    old_api_server = guest.wait_for_static_pods("kube-apiserver")[FAILING_NODE]
     attempt.start(*source_arguments(guest.local))
     try:
         with ApiLoad(cluster=guest.cluster) as load, attempt.cutover(exit_code=1):
@@ -173,16 +176,16 @@ def test_node_failure_before_the_target_opens_aborts(attempt: Migration, etcd: E
             guest.local.stop_node(FAILING_NODE)
             status = attempt.wait_phase("Aborted")
         load.check()
-        assert FAILING_NODE in status["attempt"]["abort"]["message"]
         assert not guest.is_fenced()
     finally:
         guest.local.start_node(FAILING_NODE)
-    guest.wait_for_static_pods("kube-apiserver")
+    guest.wait_for_static_pods("kube-apiserver", replacing=[old_api_server])
     assert servers_in_manifests(guest) == {STACKED_SERVERS}
     assert workload_containers(guest) == containers
     wait_until_exposed(etcd)
     assert etcd.call_member("a-0", lambda client, endpoint: client.count(endpoint))[0] == 0
     assert etcd.call_member("a-0", lambda client, endpoint: client.alarms(endpoint)) == ()
+    assert FAILING_NODE in status["attempt"]["abort"]["message"]
 
 
 def test_migration_survives_operator_crashes(
@@ -239,19 +242,12 @@ def test_manifests_regenerated_by_kubeadm_keep_the_external_etcd(etcd: Etcd, gue
     node = guest.local.nodes[0]
     node_configuration = next(yaml.safe_load_all((node.kubernetes / "kubeadm.yaml").read_text()))
     (node.kubernetes / "regenerate.yaml").write_text(yaml.safe_dump_all([node_configuration, configuration]))
-    old_container = api_server_container(guest.wait_for_static_pods("kube-apiserver")[node.name])
+    old_api_server = guest.wait_for_static_pods("kube-apiserver")[node.name]
 
     with ApiLoad(cluster=guest.cluster) as load:
         for phase in ("etcd local", "control-plane apiserver"):
             guest.run(node, f"kubeadm init phase {phase} --config /etc/kubernetes/regenerate.yaml")
         assert etcd_servers(node) == external_servers(etcd)
         assert not (node.kubernetes / "manifests" / "etcd.yaml").exists()
-        guest.cluster.wait_for_one(
-            lambda pod: is_ready_pod(pod) and api_server_container(pod) != old_container,
-            "pods",
-            "kube-system",
-            f"kube-apiserver-{node.name}",
-            timeout=RECOVERY_TIMEOUT_SECONDS,
-            what="the API server to be ready with the new manifest",
-        )
+        guest.wait_for_static_pods("kube-apiserver", replacing=[old_api_server])
     load.check()
