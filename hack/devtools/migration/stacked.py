@@ -10,6 +10,7 @@ from pathlib import Path
 
 from devtools import environment, kube
 from devtools.migration.pod_logs import PodLogs
+from devtools.timeouts import TimeoutFactor
 from localcluster import cluster as localcluster
 from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
@@ -126,7 +127,8 @@ def open_guest(name: str, *, control_planes: int, keep: bool = False) -> Iterato
         local = environment.local_cluster(name, control_planes, Progress(), control_planes=control_planes)
         local.load(artifacts.ensure_operator_image(Progress())[1])
         with PodLogs(local, "kube-system_external-etcd-*") as agent_logs:
-            guest = Guest(local=local, cluster=kube.Cluster(local.kubeconfig), agent_logs=agent_logs)
+            cluster = kube.Cluster(local.kubeconfig, timeout_factor=TimeoutFactor())
+            guest = Guest(local=local, cluster=cluster, agent_logs=agent_logs)
             guest.wait_for_static_pods("kube-apiserver")
             yield guest
     finally:
