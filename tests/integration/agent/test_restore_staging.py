@@ -1,6 +1,7 @@
 """Runs the commands from the staging pod manifests with the real etcd binaries of each supported version."""
 
 import asyncio
+import json
 import os
 import signal
 import sys
@@ -25,6 +26,7 @@ from etcd_operator.controllers.cluster.resources.records import MemberRecord, Re
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
@@ -34,6 +36,7 @@ from support.builders import NAMES, make_desired
 REVISION_BUMP = 3_000_000_000_000
 MEMBER_NAME = "a-0"
 VALUE = b"a value to be found"
+FENCE = fence_alarm(fence_id("attempt"))
 
 
 def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
@@ -49,10 +52,12 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
         revision_bump=REVISION_BUMP,
         source="i1",
     )
+    if operation == "migration":
+        restore = replace(restore, for_migration=True, revision_bump=0)
     target = StagingTarget(member=MEMBER_NAME, node="", image="operator:1", marker="")
     restored = Restored(id="one", phase="Completed", since="", version=desired.spec.version)
     pod = rollback_pod(desired, restore, restored, target)
-    if operation == "restore":  # The snapshot of the old data takes the place of the download.
+    if operation in ("restore", "migration"):  # The snapshot of the old data takes the place of the download.
         access = store_access(Store.model_validate({"s3": {"bucket": "b"}}), "old")
         pod["spec"]["initContainers"][-1] = build_staging_pod(desired, restore, access, target)["spec"][
             "initContainers"
@@ -129,6 +134,82 @@ async def write_then_kill_members(etcd: LocalEtcd) -> None:
     etcd.members = {leader: etcd.members[leader]}
 
 
+async def stage_and_start(etcd: LocalEtcd, desired: DesiredCluster, operation: str) -> list[str]:
+    """Stage the data of the only member, which is stopped, and start it on the result. Return the reported fences."""
+    ((name, member),) = etcd.members.items()
+    steps, log = commands(desired, member.folder, operation), member.log
+    await run(steps["prepare"], log)
+    with log.open("ab") as file:
+        before = await asyncio.create_subprocess_exec(*steps["source"], stdout=file, stderr=file)
+    try:
+        await wait_for_startup_probe(steps["source"], STANDALONE_READINESS_PATH)
+        await run(steps["save"], log)
+    finally:
+        before.terminate()
+        await before.wait()
+    await run(steps["restore"], log)
+    await run(steps["finish"], log)
+    assert not (member.folder / "restored.staging").exists()
+
+    bootstrap_guard = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
+    member.write(etcd.tls, data_dir="/var/lib/etcd/restored", **bootstrap_guard)
+    await member.start()
+    await etcd.wait_until_healthy()
+    return list(json.loads((member.folder / "result").read_text())["result"]["fences"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_copy_for_a_migration_keeps_its_fence_revisions_history_and_leases(tmp_path: Path, version: str) -> None:
+    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        client, endpoint = etcd.client, etcd.endpoint("m0")
+        for number in range(5):
+            await client.put(endpoint, f"key-{number}".encode(), b"value")
+        await etcd.etcdctl("compaction", "3", "--physical")
+        await etcd.enable_auth()
+        lease = rpc.LeaseGrantRequest(ID=7, TTL=2)
+        await client._call(endpoint, "Lease", "LeaseGrant", lease, rpc.LeaseGrantResponse, 5.0)
+        await etcd.etcdctl("put", "leased", "value", "--lease=7")
+        await client.raise_alarm(endpoint, FENCE)
+        before = await client.hash_kv(endpoint)
+        await etcd.members["m0"].stop()
+
+        assert await stage_and_start(etcd, desired, "migration") == [hex_id(FENCE.member_id)]
+        await asyncio.sleep(4)  # Longer than the lease's TTL plus the election timeout. No event proves an absence.
+        assert await client.hash_kv(endpoint) == before
+        assert await client.count(endpoint) == (6, 7)
+        assert (await client.count(endpoint, revision=3))[0] == 2
+        assert (await client.auth_status(endpoint)).enabled
+        with pytest.raises(EtcdError, match="CORRUPT"):
+            await client.put(endpoint, b"key", b"value")
+
+        await client.disarm(endpoint, FENCE)
+        async with asyncio.timeout(10):
+            while await client.count(endpoint) != (5, 8):  # noqa: ASYNC110 - the expiry is retried every 3 s
+                await asyncio.sleep(0.1)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_rollback_to_an_empty_fenced_cluster_reports_the_fence(tmp_path: Path, version: str) -> None:
+    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(3)
+        name = await etcd.leader()
+        await etcd.client.raise_alarm(etcd.endpoint(name), FENCE)
+        await asyncio.gather(*(member.stop() for member in etcd.members.values()))
+        etcd.members = {name: etcd.members[name]}
+
+        assert await stage_and_start(etcd, desired, "rollback") == [hex_id(FENCE.member_id)]
+        client, endpoint = etcd.client, etcd.endpoint(name)
+        assert await client.alarms(endpoint) == (FENCE,)
+        await client.disarm(endpoint, FENCE)
+        keys, revision = await client.count(endpoint)
+        assert (keys, (await client.hash_kv(endpoint, revision)).compact_revision) == (0, revision)
+        assert await client.put(endpoint, b"key", b"value") > REVISION_BUMP
+
+
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("operation", ["restore", "rollback", "recovery"])
 async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
@@ -137,25 +218,8 @@ async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
     desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
     async with local_etcd(tmp_path, version) as etcd:
         await write_then_kill_members(etcd)
-        ((name, member),) = etcd.members.items()
-        steps, log = commands(desired, member.folder, operation), member.log
-        await run(steps["prepare"], log)
-        with log.open("ab") as file:
-            before = await asyncio.create_subprocess_exec(*steps["source"], stdout=file, stderr=file)
-        try:
-            await wait_for_startup_probe(steps["source"], STANDALONE_READINESS_PATH)
-            await run(steps["save"], log)
-        finally:
-            before.terminate()
-            await before.wait()
-        await run(steps["restore"], log)
-        await run(steps["finish"], log)
-        assert not (member.folder / "restored.staging").exists()
-
-        bootstrap_guard = {"initial_cluster": {name: member.peer_url}, "state": "existing"}
-        member.write(etcd.tls, data_dir="/var/lib/etcd/restored", **bootstrap_guard)
-        await member.start()
-        await etcd.wait_until_healthy()
+        (name,) = etcd.members
+        assert await stage_and_start(etcd, desired, operation) == []
         client, endpoint = etcd.client, etcd.endpoint(name)
         status = await client.status(endpoint)
         assert (hex_id(status.cluster_id), hex_id(status.member_id)) == (

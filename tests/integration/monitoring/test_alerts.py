@@ -116,6 +116,12 @@ CASES: dict[str, tuple[Series, list[str]]] = {
         ["EtcdDegraded"],
     ),
     "no-space": (OPERATOR | available("False", Reason.NO_SPACE_ALARM), ["EtcdUnavailable"]),
+    "briefly-fenced": (OPERATOR | available("False", Reason.FENCED, "1x9 stale"), []),
+    "fenced": (OPERATOR | available("False", Reason.FENCED), ["EtcdFenced"]),
+    "fenced-with-failed-member": (
+        OPERATOR | available("False", Reason.FENCED) | voters(2, 3, tolerated=0) | DEGRADED,
+        ["EtcdFenced", "EtcdQuorumAtRisk", "EtcdDegraded"],
+    ),
     "two-of-three": (HEALTHY | voters(2, 3, tolerated=0) | DEGRADED, ["EtcdQuorumAtRisk", "EtcdDegraded"]),
     "four-of-five": (HEALTHY | voters(4, 5, tolerated=1) | DEGRADED, ["EtcdDegraded"]),
     "degraded-across-failovers": (HEALTHY | dict.fromkeys(DEGRADED, "1x9 stale 1x9 stale 1x9"), ["EtcdDegraded"]),

@@ -16,7 +16,7 @@ from typing import Any
 import yaml
 
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, MemberList, MemberProbe, MemberReport
+from etcd_operator.core.etcd.model import AlarmKind, Endpoint, MemberList, MemberProbe, MemberReport
 from etcd_operator.core.etcd.options import minor_number
 from model.simulator.applied import Applied
 from model.simulator.auth import require_certificate
@@ -61,6 +61,8 @@ class Data:
     commit: int = 0
     #: The revision minus the commit index, as set by a restore.
     revision_offset: int = 0
+    #: Whether a restore marked its revision as compacted. A migration's copy keeps its history instead.
+    compacted: bool = True
     applied: Applied = field(default_factory=Applied)
     #: The length of the log at the last snapshot: what is older is not replayed.
     snapshot: int = 0
@@ -464,6 +466,11 @@ class Etcd:
             return False
         committed_in_term = leader.data.commit > 0 and leader.data.log[leader.data.commit - 1][0] == leader.data.term
         return committed_in_term and process.data.commit == leader.data.commit
+
+    def passes_readiness(self, process: Process) -> bool:
+        """Return whether /readyz succeeds. It also fails during any CORRUPT alarm, including a fence."""
+        has_alarm = any(alarm.kind is AlarmKind.CORRUPT for alarm in process.data.applied.alarms)
+        return self.is_ready(process) and not has_alarm
 
     def put(self, process: Process, value: str) -> bool:
         """Write through this process, and return whether the write was acknowledged."""

@@ -71,7 +71,8 @@ class ModelClient:
             raise EtcdError(ErrorKind.OTHER, "required revision is a future revision")
         puts = [entry for _, entry in data.log[: revision - data.revision_offset] if entry.startswith("put ")]
         initial_revision = len(self._etcd.restored.get(data.cluster_id, ())) + data.revision_offset
-        return KeyHash(revision=data.revision, hash=hash((data.diverged, *puts)), compact_revision=initial_revision)
+        compacted = initial_revision if data.compacted else -1
+        return KeyHash(revision=data.revision, hash=hash((data.diverged, *puts)), compact_revision=compacted)
 
     async def count(self, endpoint: Endpoint, *, revision: int = 0, **_: float) -> tuple[int, int]:
         self._gate.check()

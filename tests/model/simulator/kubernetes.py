@@ -365,7 +365,7 @@ class Controllers:
 
     def _probe_readiness(self, pod: Manifest) -> None:
         process = self.etcd.processes.get(pod["metadata"]["name"])
-        ready = process is not None and not process.frozen and self.etcd.is_ready(process)
+        ready = process is not None and not process.frozen and self.etcd.passes_readiness(process)
         conditions = [{"type": "Ready", "status": str(ready)}]
         if "nodeName" not in pod["spec"]:
             conditions += [

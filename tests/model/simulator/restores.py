@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from etcd_operator.core.etcd.fence import is_fence
+from etcd_operator.core.etcd.model import Alarm, hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.applied import Applied
@@ -28,6 +30,7 @@ class Backup:
     users: Users = field(default_factory=Users)
     #: The Secret with the private key, or "" if the backup is not encrypted.
     identity_secret: str = ""
+    alarms: frozenset[Alarm] = frozenset()
 
 
 @dataclass
@@ -84,13 +87,18 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             return
         source.commit_all()
         puts = tuple(entry for _, entry in source.log[: source.commit] if entry.startswith("put "))
-        backup = Backup(puts, source.revision, source.applied.auth_enabled, source.applied.users)
+        applied = source.applied
+        backup = Backup(puts, source.revision, applied.auth_enabled, applied.users, alarms=applied.alarms)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".staging")
     assert all(item.data is not volume.directories.get(path) for item in etcd.processes.values()), (
         "the data directory is in use"
     )
     volume.directories[path] = _restore_directory(flags, backup, etcd)
+    volume.directories[path].compacted = "--mark-compacted" in commands["restore"]
     _finish_pod(pod, "Succeeded", 0, agent_result(result), clock())
+    fences = [hex_id(alarm.member_id) for alarm in backup.alarms if is_fence(alarm)]
+    finished = {"terminated": {"exitCode": 0, "message": json.dumps(agent_result({"fences": fences}))}}
+    pod["status"]["containerStatuses"] = [{"name": "finish", "state": finished}]
 
 
 def _secrets_of_first_container(pod: Manifest) -> set[str]:
@@ -110,7 +118,7 @@ def _old_data(command: list[str], volume: Volume, etcd: Etcd) -> Data | None:
 
 def _restore_directory(flags: dict[str, str], backup: Backup, etcd: Etcd) -> Data:
     listed = dict(pair.split("=", 1) for pair in flags["initial-cluster"].split(","))
-    token, revision_bump = flags["initial-cluster-token"], int(flags["bump-revision"])
+    token, revision_bump = flags["initial-cluster-token"], int(flags.get("bump-revision", 0))
     membership = RaftMembership.from_initial_cluster(listed, token)
     log = [(1, entry) for entry in backup.entries]
     restored_id = cluster_id(membership.members)
@@ -118,7 +126,7 @@ def _restore_directory(flags: dict[str, str], backup: Backup, etcd: Etcd) -> Dat
         cluster_id=restored_id,
         member_id=member_id(flags["initial-advertise-peer-urls"], token),
         membership=membership,
-        applied=Applied(auth_enabled=backup.auth_enabled, users=backup.users),
+        applied=Applied(auth_enabled=backup.auth_enabled, users=backup.users, alarms=backup.alarms),
         term=1,
         log=log,
         commit=len(log),

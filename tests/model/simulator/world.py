@@ -12,6 +12,7 @@ from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_ACTIVE
+from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import (
     CLUSTER_ID,
@@ -60,6 +61,8 @@ class World:
         self.forced_members: list[int] = []
         #: Whether the cluster lost too much data to heal. If so, only safety is checked, not health.
         self.damaged = False
+        #: The member IDs of the fences that the cluster must have in steady state.
+        self.expected_fences: set[int] = set()
         #: ID of the recorded cluster whose ConfigMap has had the bootstrap guard, and must keep it.
         self._guarded_cluster_id: str = ""
         self._bound_before_reconcile: set[str] = set()
@@ -142,9 +145,22 @@ class World:
         """Save the leader's committed writes as a backup."""
         leader = next(iter(self.etcd.leaders.values()))
         entries = [entry for _, entry in leader.data.log[: leader.data.commit] if entry.startswith("put ")]
+        applied = leader.data.applied
         self.kubernetes.backups.by_name[name] = Backup(
-            tuple(entries), leader.data.revision, leader.data.applied.auth_enabled, leader.data.applied.users
+            tuple(entries), leader.data.revision, applied.auth_enabled, applied.users, alarms=applied.alarms
         )
+
+    def fence(self, member_id: int) -> None:
+        """Raise a fence as a migration does. `settle` then expects it to stay."""
+        self._commit(f"alarm CORRUPT {member_id}")
+        self.expected_fences.add(member_id)
+
+    def lift_fence(self, member_id: int) -> None:
+        self._commit(f"disarm CORRUPT {member_id}")
+        self.expected_fences.discard(member_id)
+
+    def _commit(self, entry: str) -> None:
+        assert self.etcd.append(self.etcd.leaders[int(self.cluster_id, 16)], entry)
 
     def set_backup_status(self, name: str, **status: object) -> None:
         """Patch the status of an EtcdBackup, creating the object if necessary."""
@@ -154,11 +170,13 @@ class World:
             self.store.create({**manifest, "metadata": {"name": name, "namespace": "ns"}})
         self.edit("EtcdBackup", name, {"status": status})
 
-    def request_restore(self, name: str, backup: str = "", *, rollback: bool = False) -> None:
+    def request_restore(
+        self, name: str, backup: str = "", *, rollback: bool = False, for_migration: bool = False
+    ) -> None:
         """Request a restore or its rollback, replacing any earlier request."""
         store = {"s3": {"bucket": "b"}}
         location = {} if rollback else {"location": {"store": store, "name": backup}}
-        text = json.dumps({"id": name, "rollback": rollback, **location})
+        text = json.dumps({"id": name, "rollback": rollback, "forMigration": for_migration, **location})
         self.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTORE_ANNOTATION: text}}})
 
     def withdraw_restore(self) -> None:
@@ -551,7 +569,10 @@ class World:
             return f"left over: {left}" if left else None
         status: dict[str, Any] = self.cluster.get("status") or {}
         conditions = {item["type"]: (item["status"], item["message"]) for item in status.get("conditions", [])}
-        if conditions.get("Available", ("",))[0] != "True" and not self.has_condition_reason("CASecretLost"):
+        if self.expected_fences:
+            if status.get("phase") != "Fenced":
+                return f"not fenced: {conditions}"
+        elif conditions.get("Available", ("",))[0] != "True" and not self.has_condition_reason("CASecretLost"):
             return f"not available: {conditions}"
         if status.get("clusterID") != self.cluster_id:
             return f"status.clusterID is {status.get('clusterID')}, not {self.cluster_id}"
@@ -562,13 +583,14 @@ class World:
             return f"a restore does not end: {self.restore}"
         if problem := self._member_problem():
             return problem
-        if any(process.data.applied.alarms for process in self.etcd.processes.values()):
-            return "alarms stand"
+        fences = {fence_alarm(member_id) for member_id in self.expected_fences}
+        if any(process.data.applied.alarms != fences for process in self.etcd.processes.values()):
+            return f"the alarms differ from {fences}"
         if any(process.data.applied.downgrade for process in self.etcd.processes.values()):
             return "a downgrade is enabled"
         if problem := self._volume_problem():
             return problem
-        if not self.kubernetes.service_backends("a"):
+        if not fences and not self.kubernetes.service_backends("a"):
             return "clients have no way in"
         if self.store.get("Secret", "a-client") is None and not self.has_condition_reason("CASecretLost"):
             return "clients have no certificate"

@@ -55,6 +55,23 @@ groups:
         EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} is unavailable ({{ $labels.reason }}).
         Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  # A migration fences its target only briefly. A source stays fenced until it is deleted or hibernated.
+  - alert: EtcdFenced
+    expr: |
+      last_over_time((
+        group by (etcd_namespace, etcd_cluster) (
+          external_etcd_operator_cluster_condition{condition="Available", reason="Fenced"}
+        )
+      )[2m:30s])
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: An etcd cluster is still fenced by a migration.
+      description: >-
+        EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} rejects writes.
+        Run: kubectl get etcdmigrations -A
+
   # A planned restart does not set Degraded. An available cluster with one member has no unhealthy voter.
   - alert: EtcdQuorumAtRisk
     expr: |
@@ -64,7 +81,7 @@ groups:
           and external_etcd_operator_cluster_healthy_voters < external_etcd_operator_cluster_voters
         )
         and on (etcd_namespace, etcd_cluster)
-          external_etcd_operator_cluster_condition{condition="Available", status="True"}
+          external_etcd_operator_cluster_condition{condition="Available", reason=~"QuorumHealthy|Fenced"}
         and on (etcd_namespace, etcd_cluster)
           external_etcd_operator_cluster_condition{condition="Degraded", status="True"}
       )[2m:30s])
@@ -86,7 +103,7 @@ groups:
           or external_etcd_operator_cluster_condition{condition="Available", status="Unknown"}
         )
         unless on (etcd_namespace, etcd_cluster)
-          external_etcd_operator_cluster_condition{condition="Available", status="False", reason!~"Hibernating|Hibernated|Resuming"}
+          external_etcd_operator_cluster_condition{condition="Available", status="False", reason!~"Hibernating|Hibernated|Resuming|Fenced"}
         or
         group by (etcd_namespace, etcd_cluster) (external_etcd_operator_cluster_phase{phase="Blocked"})
       )[2m:30s])

@@ -13,6 +13,7 @@ from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.datadir.alarms import read_fences
 from etcd_operator.agent.datadir.clean import check_directory_id, check_not_in_use
 from etcd_operator.agent.datadir.commit import commit_all
 from etcd_operator.agent.restore.fetch import fetch
@@ -22,6 +23,7 @@ from etcd_operator.agent.restore.space import check_quota, check_volume_space
 from etcd_operator.agent.store.backends import Readable, sync_path
 from etcd_operator.agent.store.errors import ObjectNotFoundError
 from etcd_operator.agent.store.reading import stored_manifest
+from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions
 from etcd_operator.core.snapshot.database import read_contents, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
@@ -97,8 +99,8 @@ def _check_backup(path: Path, quota_bytes: int) -> dict[str, Any]:
         return {}  # These are the bytes that etcd sent, so etcdutl decides whether they can be restored.
 
 
-def finish(volume: Path, name: str) -> None:
-    """Flush the staged directory to disk and move it to its final name.
+def finish(volume: Path, name: str) -> dict[str, Any]:
+    """Flush the staged directory to disk, move it to its final name, and return the IDs of the fences in it.
 
     The snapshot is deleted first, so that its dirty pages are never written.
     """
@@ -111,3 +113,4 @@ def finish(volume: Path, name: str) -> None:
     sync_path(volume)
     sync_path(volume.parent)  # `prepare` may have created the data root.
     shutil.rmtree(folder)
+    return {"fences": read_fences(target)[:MAX_FENCES]}

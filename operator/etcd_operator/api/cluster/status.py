@@ -16,8 +16,6 @@ from etcd_operator.api.units import Quantity
 
 #: The status is updated when the largest database file has changed by this fraction of the quota.
 DB_SIZE_TOLERANCE = 0.05
-#: How many fences are reported and recorded. A migration refuses a cluster that already has one.
-MAX_FENCES = 16
 
 Role = Literal["Voter", "Learner"]
 ClusterPhase = Literal[
@@ -175,7 +173,7 @@ class EtcdClusterStatus(ApiModel):
     """Explanation of the phase."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
-    fences: Annotated[tuple[ShortText, ...], Truncated(MAX_FENCES), Field(json_schema_extra=ATOMIC)] | None = None
+    fences: Annotated[tuple[ShortText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] | None = None
     """IDs of the fences with which a migration has stopped all writes, in hexadecimal.
 
     A fence is a CORRUPT alarm for a member ID that no member has. Without a quorum, the last known IDs are kept.

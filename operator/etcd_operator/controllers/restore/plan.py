@@ -31,6 +31,8 @@ CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
 SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
 #: No watch reports a change of the user's Secret.
 IDENTITY_POLL_SECONDS = 10.0
+#: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
+_READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
 _SKIP_SNAPSHOT_HINT = "To restore without a safety snapshot, set spec.safetySnapshot to false."
 
 
@@ -279,7 +281,7 @@ def snapshot_in_progress(name: str, progress: str = "") -> Problem:
 def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> RestoreStep | None:
     """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
     available = find_condition(cluster.status.conditions, "Available")
-    readable = available is not None and (available.status == "True" or available.reason == Reason.NO_SPACE_ALARM)
+    readable = available is not None and (available.status == "True" or available.reason in _READ_ONLY_REASONS)
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
         return TakeSnapshot(observed.snapshot_name)
@@ -290,9 +292,9 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> RestoreStep 
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
-    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`, except due to a full database."""
+    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`, except due to a quota or a fence."""
     available = find_condition(cluster.status.conditions, "Available")
-    if available is None or available.status != "False" or available.reason == Reason.NO_SPACE_ALARM:
+    if available is None or available.status != "False" or available.reason in _READ_ONLY_REASONS:
         return False
     return observed.at - available.last_transition_time >= CLUSTER_DOWN_THRESHOLD
 
@@ -300,6 +302,7 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
 def _submit_request(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
     request = request_for(observed.source, request=observed.id, decryption=observed.restore.spec.decryption)
+    request = request.model_copy(update={"for_migration": observed.restore.spec.for_migration})
     snapshot = observed.snapshot
     if not observed.restore.spec.safety_snapshot or (snapshot and snapshot.phase == "Completed"):
         return SubmitRequest(request)

@@ -11,6 +11,8 @@ from etcd_operator.core.etcd.model import Alarm, AlarmKind
 
 #: The upper 32 bits of every fence ID. etcd derives member IDs from a hash, so a collision is very unlikely.
 _FENCE_ID_PREFIX = 0xFE9CE000
+#: How many fences of one database are reported and recorded. A migration refuses a cluster that already has one.
+MAX_FENCES = 16
 
 
 def fence_id(attempt: str) -> int:

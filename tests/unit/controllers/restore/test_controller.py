@@ -309,7 +309,7 @@ def test_rollback_is_requested_and_completes(world: World) -> None:
     world.settle()
     world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
     world.settle()
-    assert world.request() == {"id": REQUEST_ID, "rollback": True}
+    assert world.request() == {"id": REQUEST_ID, "rollback": True, "forMigration": False}
     for state in ("RollingBack", "RolledBack"):
         world.progress(state)
         world.settle()

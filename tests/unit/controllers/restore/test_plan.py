@@ -53,6 +53,13 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert step.snapshot_error == ""
 
 
+@pytest.mark.parametrize("for_migration", [False, True])
+def test_request_says_whether_the_restore_is_for_a_migration(for_migration: bool) -> None:
+    step = plan_next_step(restore_observation(cluster(), safetySnapshot=False, forMigration=for_migration))
+    assert isinstance(step, SubmitRequest)
+    assert step.request.for_migration == for_migration
+
+
 @pytest.mark.parametrize("state", ["Staging", "Stopping", "Starting", "Completed", "Failed"])
 def test_requested_restore_mirrors_cluster_state(state: str) -> None:
     observed = restore_observation(
@@ -97,8 +104,9 @@ def test_safety_snapshot_is_skipped_if_no_member_responds() -> None:
     assert step.snapshot_error == "No member responds."
 
 
-def test_nospace_alarm_does_not_skip_safety_snapshot() -> None:
-    full = cluster(available="False", reason="NoSpaceAlarm")
+@pytest.mark.parametrize("cause", ["NoSpaceAlarm", "Fenced"])
+def test_read_only_cluster_does_not_skip_safety_snapshot(cause: str) -> None:
+    full = cluster(available="False", reason=cause)
     assert isinstance(plan_next_step(restore_observation(full)), TakeSnapshot)
     assert (
         reason(restore_observation(full, snapshot=SafetySnapshot(name="s", phase="Failed", message="no such bucket")))

@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.plan.tls.reload import time_until_second_
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
+from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.kube.names import Names
 from etcd_operator.runtime.controller import Priority
 
@@ -84,7 +85,7 @@ def schedule_polls(
     elif _is_blocked(state, plan, status, has_rejections=has_rejections):
         delay = min(jitter * max(BLOCKED_POLL_SECONDS, BLOCKED_BACKOFF_FACTOR * idle_seconds), max_delay)
         priority = Priority.BACKGROUND
-    elif status.phase in ("Ready", "Paused", "Hibernated") and not _has_unfinished_work(state, plan):
+    elif status.phase in ("Ready", "Paused", "Hibernated", "Fenced") and not _has_unfinished_work(state, plan):
         delay = jitter * steady_delay
         priority = Priority.BACKGROUND
     else:
@@ -135,7 +136,7 @@ def is_impaired(state: ClusterState, plan: Plan) -> bool:
     if not state.published or state.observed.cluster.spec.paused or state.desired.is_hibernated:
         return False
     membership = state.membership
-    if membership.unhealthy or membership.learners or membership.alarms:
+    if membership.unhealthy or membership.learners or not all(map(is_fence, membership.alarms)):
         return True
     return plan.operation in (*_OFFLINE_OPERATIONS, Operation.AWAIT_MEMBERSHIP)
 
@@ -160,7 +161,10 @@ def _min_delay(state: ClusterState, plan: Plan) -> float:
     running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
     is_starting = any(not member.healthy for member in running) or not state.desired.bootstrapped
     is_joining = bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
-    return STARTUP_POLL_SECONDS if running and (is_starting or is_joining) else WAITING_POLL_SECONDS
+    # No event reports that the members have hashed a migration's copy, and the downtime lasts until then.
+    restored = state.desired.restored
+    is_verifying = restored is not None and restored.phase == "Starting" and bool(restored.migration_fences)
+    return STARTUP_POLL_SECONDS if running and (is_starting or is_joining or is_verifying) else WAITING_POLL_SECONDS
 
 
 def _seconds_until_deadlines(state: ClusterState, status: EtcdClusterStatus) -> list[float]:

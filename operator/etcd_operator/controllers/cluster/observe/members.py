@@ -14,6 +14,7 @@ from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.records.members import read_member_records
+from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import ROOT_USER, AlarmKind, Endpoint, Handshake, KeyHash, MemberProbe, bracket_ipv6
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, PEER_PORT
 from etcd_operator.core.kube.views import Pod
@@ -102,6 +103,7 @@ class MemberObserver:
         key = (live.names.namespace, live.names.name)
         reports = {name: item.status for name, item in answers.items() if item.status and not item.status.is_learner}
         alarms = {alarm for item in reports.values() for alarm in item.alarms if alarm.kind is AlarmKind.CORRUPT}
+        alarms = {alarm for alarm in alarms if not is_fence(alarm)}
         inputs = (frozenset(alarms), frozenset(item.member_id for item in reports.values()))
         cached = self._comparisons.get(key)
         if cached is not None and cached[0] != inputs:

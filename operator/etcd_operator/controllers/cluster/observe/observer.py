@@ -174,7 +174,11 @@ class Observer:
         """Read the placements of unhealthy members.
 
         For a new cluster this is needed only if a pod is unschedulable, because its volume may be on a lost node.
+        The pods of a fenced cluster are always unready, so its status tells whether a member is unhealthy.
         """
+        status = live.cluster.status
+        if status.phase == "Fenced" and all(member.healthy for member in status.members):
+            return {}
         pods = live.objects.pods.items()
         is_new = is_creating or live.cluster.status.bootstrap is None
         if is_new and not any(diagnose_scheduling(name, pod) for name, pod in pods):

@@ -77,7 +77,8 @@ class RestoreObserver:
         """
         key = (cluster.metadata.namespace, cluster.metadata.name)
         sections = (record.restored for record in _cluster_records(objects))
-        if not any(isinstance(restored, Restored) and restored.phase == "Starting" for restored in sections):
+        restored = next((item for item in sections if isinstance(item, Restored) and item.phase == "Starting"), None)
+        if restored is None:
             self.forget(*key)
             return None
         reports = [answer.status for answer in answers.values() if answer.status and answer.linearizable]
@@ -87,7 +88,7 @@ class RestoreObserver:
         if key not in self._comparisons or self._comparisons[key][0] != member_ids:
             self.forget(*key)
             revision = min(report.revision for report in reports)
-            self._comparisons[key] = (member_ids, asyncio.create_task(self._compare(endpoints(), revision)))
+            self._comparisons[key] = (member_ids, asyncio.create_task(self._compare(endpoints(), revision, restored)))
         task = self._comparisons[key][1]
         await asyncio.wait({task}, timeout=HASH_WAIT_SECONDS)
         if not task.done():
@@ -101,28 +102,34 @@ class RestoreObserver:
         if comparison := self._comparisons.pop((namespace, name), None):
             comparison[1].cancel()
 
-    async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int) -> RestoredKeys:
-        """Hash one member at a time, so that the others keep serving.
+    async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int, restored: Restored) -> RestoredKeys:
+        """Hash one member at a time, so that the others keep serving. A fenced copy hashes on all members at once.
 
         A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc).
         """
         hashes: dict[str, KeyHash] = {}
-        for name, endpoint in endpoints.items():
-            hashes |= await fetch_key_hashes(self._etcd, {name: endpoint}, revision)
+        if restored.migration_fences:
+            hashes = await fetch_key_hashes(self._etcd, endpoints, revision)
+            revisions = dict.fromkeys(hashes, restored.revision)
+        else:
+            for name, endpoint in endpoints.items():
+                hashes |= await fetch_key_hashes(self._etcd, {name: endpoint}, revision)
+            # The restore marked its revision as compacted, which identifies it.
+            revisions = {name: key_hash.compact_revision for name, key_hash in hashes.items()}
         try:
-            return RestoredKeys(hashes=hashes, count=await self._count_keys(endpoints, hashes))
+            return RestoredKeys(hashes=hashes, count=await self._count_keys(endpoints, revisions))
         except EtcdError:
             return RestoredKeys(hashes={}, count=None)  # The next reconcile repeats the comparison.
 
-    async def _count_keys(self, endpoints: Mapping[str, Endpoint], hashes: Mapping[str, KeyHash]) -> int | None:
-        """Count the keys at the restored revision. A restore marks that revision as compacted, which identifies it.
+    async def _count_keys(self, endpoints: Mapping[str, Endpoint], revisions: Mapping[str, int]) -> int | None:
+        """Count the keys at the restored revision, which `revisions` gives for each member.
 
         Once clients have compacted further, the count is unknown. Raises `EtcdError` if no member answers.
         """
         last_error: EtcdError | None = None
-        for name, key_hash in hashes.items():
+        for name, revision in revisions.items():
             try:
-                return (await self._etcd.count(endpoints[name], revision=key_hash.compact_revision))[0]
+                return (await self._etcd.count(endpoints[name], revision=revision))[0]
             except EtcdError as error:
                 last_error = error
         if last_error is not None and last_error.kind != ErrorKind.COMPACTED:

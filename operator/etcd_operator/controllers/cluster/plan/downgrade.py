@@ -6,6 +6,7 @@ from etcd_operator.controllers.cluster.plan.rollout import members_to_restart
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member, requested_downgrade
 from etcd_operator.controllers.cluster.state.desired.upgrade import is_storage_version_current
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.problem import sentences
 
@@ -73,6 +74,8 @@ def _preparation_blocker(state: ClusterState) -> str | None:
         return sentences("All members must be healthy.", members.unhealthy_message)
     if members.has_corruption_alarm:
         return "The CORRUPT alarm is active."
+    if members.fences:
+        return FENCED_MESSAGE
     if state.desired.is_restoring:
         return "A restore must finish first."
     if members.learners or describe_membership_change(state):

@@ -27,6 +27,7 @@ from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
 from etcd_operator.controllers.cluster.state.desired.downgrade import member_downgrade_blocker, requested_downgrade
 from etcd_operator.controllers.cluster.state.desired.revision import is_rendering_outdated
 from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import sentences
@@ -127,6 +128,8 @@ def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
         return member.unhealthy_message
     if state.membership.has_corruption_alarm:
         return "The CORRUPT alarm is active."
+    if state.membership.fences:
+        return FENCED_MESSAGE
     if state.version_mismatch and state.desired.revision_of(member.name) != state.desired.target_revision:
         return state.version_mismatch
     for other in state.membership.members:

@@ -151,6 +151,8 @@ class Restore:
         phase: During Staging, pods stage the data on the volumes of `members`. During Stopping, every pod that could
             run an old member must terminate. Failed means that the restore cannot proceed.
         directory_id: ID of the directory that receives the data.
+        for_migration: The data is an exact copy of a fenced cluster. It keeps its fence, and `revision_bump` is 0.
+        fences: From Stopping on, the IDs of the fences in the staged data, in hex.
         revision_bump: The revision bump.
         source: For a rollback, the directory to read on its only member. "" while the logs of `members` are compared.
         unreadable_directories: The directories that a rollback could not read, as `member/directory`.
@@ -169,6 +171,8 @@ class Restore:
     phase: Literal["Staging", "Stopping", "Failed"]
     since: Timestamp
     rollback: bool = False
+    for_migration: bool = False
+    fences: tuple[str, ...] = ()
     directory_id: DirectoryId | Literal[""] = ""
     members: tuple[MemberName, ...] = ()
     revision_bump: int = 0
@@ -207,6 +211,8 @@ class Restored:
     Attributes:
         phase: Switching means that the configuration refers to the restored data, but the members stay stopped until
             the claims and the status agree. During Starting, they run. Verification then leads to Completed or Failed.
+        migration_fences: For a migration's exact copy, the IDs of its fences in hex. Empty for any other data.
+        stale_fences: The IDs of the fences that came with the data and must be disarmed. Verification clears them.
         previous_cluster_id: The previous cluster ID, or "" for a cluster that was created from a backup.
         version: The etcd version of the previous cluster. `image` is the image that it ran.
         revision_before: A revision that the previous cluster had reached.
@@ -221,6 +227,8 @@ class Restored:
     phase: Literal["Switching", "Starting", "Completed", "Failed"]
     since: Timestamp
     rollback: bool = False
+    migration_fences: tuple[str, ...] = ()
+    stale_fences: tuple[str, ...] = ()
     previous_cluster_id: str = ""
     version: str = ""
     image: str = ""

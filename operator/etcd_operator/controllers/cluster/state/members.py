@@ -2,6 +2,7 @@
 
 Unknown is not down (invariant 4). A member is down only if its pod is missing or not running, its port refuses
 connections, or the kubelet has also found it unready for some time. A timeout or an election alone leaves it unknown.
+A fence makes every pod unready, so the readiness of a fenced cluster's pods proves nothing.
 """
 
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import replaced_ids
 from etcd_operator.controllers.cluster.state.records.members import member_list
 from etcd_operator.controllers.cluster.state.records.volumes import volume_record
 from etcd_operator.core.etcd.errors import ErrorKind
+from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, Member, MemberList, MemberProbe, MemberReport, hex_id
 from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.problem import Problem, sentences
@@ -199,8 +201,13 @@ class Membership:
 
     @property
     def has_corruption_alarm(self) -> bool:
-        """Whether a CORRUPT alarm makes etcd reject writes."""
-        return any(alarm.kind is AlarmKind.CORRUPT for alarm in self.alarms)
+        """Whether a CORRUPT alarm other than a fence makes etcd reject writes."""
+        return any(alarm.kind is AlarmKind.CORRUPT and not is_fence(alarm) for alarm in self.alarms)
+
+    @property
+    def fences(self) -> frozenset[str]:
+        """The IDs of the active fences, in hex. Empty unless the member list is confirmed."""
+        return frozenset(hex_id(alarm.member_id) for alarm in self.alarms if is_fence(alarm))
 
     @property
     def responding_count(self) -> int:
@@ -376,6 +383,8 @@ def _is_down(observed: Observation, name: str, pod: Pod | None, answer: MemberPr
     stale = observed.placement_of(name).pod_node_state in UNAVAILABLE_NODE_STATES
     if pod.is_ready or (has_only_unready_sidecars(pod) and not stale):
         return False
+    if observed.cluster.status.fences and not stale:
+        return answer is not None and answer.status is not None and not answer.status.leader_id
     changed_at = pod.condition("Ready").changed_at
     # A future time comes from a node whose clock is ahead, so it gives no duration.
     return changed_at is None or not timedelta(0) <= observed.at - changed_at < UNREADY_GRACE_PERIOD

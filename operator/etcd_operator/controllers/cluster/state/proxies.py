@@ -4,14 +4,14 @@ from datetime import timedelta
 
 from etcd_operator.controllers.cluster.resources.proxy import PROXY_CONTAINER
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import diagnose_image, diagnose_scheduling
+from etcd_operator.controllers.cluster.state.diagnosis import diagnose_image, diagnose_scheduling, is_serving
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.names import proxy_selector
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
-#: How long a new proxy may be unready before the status reports it.
+#: How long a proxy may be unready before the status reports it, from its creation or since a member became ready.
 PROXY_STARTUP_GRACE_PERIOD = timedelta(seconds=20)
 
 
@@ -81,4 +81,15 @@ def _unready_reason(state: ClusterState, pod: Pod) -> str | None:
         return problem.message
     if cause := describe_start_problem(pod, state.observed.warning_events, state.observed.at):
         return f"Pod {name}: {cause}"
-    return f"Pod {name} is not ready." if pod.age(state.observed.at) > PROXY_STARTUP_GRACE_PERIOD else None
+    if pod.age(state.observed.at) <= PROXY_STARTUP_GRACE_PERIOD or not _has_had_backend(state):
+        return None
+    return f"Pod {name} is not ready."
+
+
+def _has_had_backend(state: ClusterState) -> bool:
+    """Whether a member has passed its readiness probe for long enough that every proxy should have noticed."""
+    if state.membership.fences:
+        return False
+    pods = [member.pod for member in state.membership.members if member.pod and is_serving(member.pod)]
+    ready_times = (pod.condition("Ready").changed_at or pod.created_at for pod in pods)
+    return any(state.observed.at - since > PROXY_STARTUP_GRACE_PERIOD for since in ready_times)

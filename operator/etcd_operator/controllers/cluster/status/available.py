@@ -6,6 +6,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.plan.common.findings import Findings
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import migration_fences, stale_fences
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.kube.conditions import ConditionState, find_condition
 from etcd_operator.core.problem import sentences
@@ -13,6 +14,10 @@ from etcd_operator.core.problem import sentences
 #: How long members may take to start before the status reports a failure.
 MEMBER_STARTUP_GRACE_PERIOD = timedelta(seconds=60)
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
+_FENCED_MESSAGE = (
+    "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
+    "See the status of the EtcdMigration."
+)
 
 
 def available_condition(state: ClusterState, findings: Findings) -> ConditionState:
@@ -66,6 +71,11 @@ def _closed_to_clients(state: ClusterState) -> ConditionState:
 def _with_quorum(state: ClusterState, findings: Findings) -> ConditionState:
     if findings.corruption_alarm:
         return _unavailable(Reason.CORRUPTION_ALARM, findings.corruption_alarm)
+    if migration_fences(state):
+        return _unavailable(Reason.FENCED, _FENCED_MESSAGE)
+    if stale_fences(state):
+        message = "The cluster rejects writes until the operator disarms the fence that came with the restored data."
+        return _unavailable(Reason.RESTORING if state.published else Reason.STARTING, message)
     if findings.nospace_alarm:
         return _unavailable(Reason.NO_SPACE_ALARM, findings.nospace_alarm)
     members = state.membership

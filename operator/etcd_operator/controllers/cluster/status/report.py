@@ -26,6 +26,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import Outcome
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
+from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, describe_defragmenting_member
 from etcd_operator.controllers.cluster.state.preflight import Scope
@@ -84,6 +85,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         phase=phase,
         message=ready.message,
         cluster_id=desired.cluster_id or None,
+        fences=migration_fences(state) or None,
         version=_version(state),
         leader=leader.name if leader else None,
         quorum=f"{len(members.healthy)}/{voters}",

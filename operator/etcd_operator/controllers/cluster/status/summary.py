@@ -19,6 +19,7 @@ _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.HIBERNATING: "Hibernating",
     Reason.HIBERNATED: "Hibernated",
     Reason.RESUMING: "Resuming",
+    Reason.FENCED: "Fenced",
     Reason.QUORUM_LOST: "QuorumLost",
     Reason.DATA_LOST: "QuorumLost",
     Reason.QUORUM_UNKNOWN: "Unknown",
@@ -63,6 +64,10 @@ def _summarize_outage(available: ConditionState, progressing: ConditionState, de
         return phase, degraded
     if available.reason in HIBERNATION_REASONS and degraded.status == "True":
         return phase, degraded
+    if phase == "Fenced" and progressing.reason == Reason.RESTORING:
+        return "Restoring", progressing
+    if phase == "Fenced" and degraded.status == "True":
+        return phase, replace(available, message=sentences(available.message, degraded.message))
     if phase not in ("Creating", "Blocked"):
         return phase, available
     if progressing.reason == Reason.PAUSED:

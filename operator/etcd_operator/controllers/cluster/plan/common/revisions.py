@@ -10,9 +10,12 @@ def highest_revision(state: ClusterState) -> int:
     revisions = [m.report.revision for m in state.membership.members if m.report]
     if (recovery := state.desired.recovery) and not recovery.active:
         revisions.append(recovery.revision + recovery.revision_bump)
-    return max(
-        [*revisions, restored.revision if restored else 0, restored.revision_before if restored else 0], default=0
-    )
+    if restored:
+        revisions.append(restored.revision)
+    # A migration's copy continues the revisions of its source, which can be below those of the data that it replaced.
+    if restored and not restored.migration_fences:
+        revisions.append(restored.revision_before)
+    return max(revisions, default=0)
 
 
 def bump_for(state: ClusterState, source_revision: int) -> int:

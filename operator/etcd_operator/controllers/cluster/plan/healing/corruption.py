@@ -19,7 +19,9 @@ from etcd_operator.controllers.cluster.plan.membership.changes import (
     plan_member_removal,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.core.etcd.fence import fence_alarm, is_fence
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, hex_id
 from etcd_operator.core.etcd.options import minor_number
 
@@ -41,21 +43,29 @@ def replace_corrupt_member(state: ClusterState) -> Plan | None:
 def disarm_stale_alarms(state: ClusterState) -> Plan | None:
     """Disarm the alarms of removed members, and 3.5's CORRUPT alarm once all voters have the same data.
 
-    etcd would enforce a removed member's alarms forever. NOSPACE stays armed while data differs, because 3.5 accepts
-    writes after its last NOSPACE alarm is disarmed, despite CORRUPT (applierV3backend.Alarm,
-    server/etcdserver/apply.go).
+    etcd would enforce a removed member's alarms forever. A fence is disarmed only if it came with restored data.
+
+    NOSPACE stays armed while data differs or the cluster is fenced, because 3.5 accepts writes after its last NOSPACE
+    alarm is disarmed, despite CORRUPT (applierV3backend.Alarm, server/etcdserver/apply.go).
     """
     via_member, members = member_for_requests(state), state.membership
     if via_member is None or members.list is None:
         return None
+    if fences := stale_fences(state):
+        reason = "It is the fence of an earlier migration, and came with the restored data."
+        return Plan.if_any(
+            DisarmAlarm(member=fence, alarm=fence_alarm(int(fence, 16)), via_member=via_member.name, reason=reason)
+            for fence in sorted(fences)
+        )
     known_ids = members.listed_ids | {0}
-    kinds = {AlarmKind.CORRUPT} if _alarmed_member_ids(state) else {AlarmKind.CORRUPT, AlarmKind.NOSPACE}
+    keeps_nospace = _alarmed_member_ids(state) or members.fences
+    kinds = {AlarmKind.CORRUPT} if keeps_nospace else {AlarmKind.CORRUPT, AlarmKind.NOSPACE}
     steps = tuple(
         DisarmAlarm(
             member=hex_id(alarm.member_id), alarm=alarm, via_member=via_member.name, reason="The member was removed."
         )
         for alarm in sorted(members.alarms, key=lambda alarm: (alarm.member_id, alarm.kind))
-        if alarm.member_id not in known_ids and alarm.kind in kinds
+        if alarm.member_id not in known_ids and alarm.kind in kinds and not is_fence(alarm)
     )
     voters = {member.name for member in members.voters}
     if not steps and _is_legacy_anonymous_alarm(state) and _consistent_majority(state) == voters:

@@ -114,6 +114,8 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     """
     if state.observed.cluster.spec.paused or member.foreign or state.membership.has_corruption_alarm:
         return None
+    if state.membership.fences and not member.placement.is_unavailable:
+        return None  # Every pod is unready, so nothing confirms that the member has failed.
     if state.desired.hibernation is not None:
         return None  # The members are stopped, or have their own grace period to start.
     if member.placement.is_unavailable:

@@ -24,7 +24,7 @@ def resolve_nospace_alarm(state: ClusterState) -> Plan | None:
     """Disarm the alarm when all members have room. Until then, look for space that a client has freed.
 
     This rule keeps returning steps until the alarm is disarmed, so it runs after all other rules that make changes.
-    A CORRUPT alarm is one of its blockers. On 3.5, disarming NOSPACE would allow writes despite it. See `corruption`.
+    A CORRUPT alarm or a fence blocks it. On 3.5, disarming NOSPACE would allow writes despite them. See `corruption`.
     """
     alarms, via_member = _nospace_alarms(state), member_for_requests(state)
     if not alarms or via_member is None or find_blocker(state) or freeable_members(state):

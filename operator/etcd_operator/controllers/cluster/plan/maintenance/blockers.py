@@ -11,6 +11,7 @@ from etcd_operator.controllers.cluster.plan.rollout import members_to_restart
 from etcd_operator.controllers.cluster.plan.storage.expansion import describe_expansion
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_capacity
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.volumes import old_data
@@ -60,6 +61,8 @@ def _member_blocker(state: ClusterState) -> str | None:
     members = state.membership
     if members.has_corruption_alarm:
         return "The CORRUPT alarm is active."
+    if members.fences:
+        return FENCED_MESSAGE
     if unhealthy := [member.name for member in members.members if not member.healthy]:
         return f"These members are not healthy: {', '.join(unhealthy)}."
     if not members.confirmed:

@@ -24,6 +24,7 @@ from etcd_operator.controllers.cluster.resources.records import MemberRecord, Re
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member
+from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
@@ -115,6 +116,8 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
         phase="Switching",
         since=now,
         rollback=restore.rollback,
+        migration_fences=restore.fences if restore.for_migration else (),
+        stale_fences=_fences_to_disarm(desired, restore),
         previous_cluster_id=desired.cluster_id,
         version=spec.version,
         image=spec.image.reference(spec.version),
@@ -125,6 +128,9 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
         keys=restore.keys,
         problem=restore.problem,
     )
+    if restore.for_migration and new.recovery:
+        # The copy may be at a lower revision, so this is no longer a lower bound.
+        new = replace(new, recovery=replace(new.recovery, revision=0, revision_bump=0))
     return replace(
         new,
         member_records=member_records,
@@ -136,6 +142,17 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
         restored=restored,
         restore_history=desired.restore_history | _new_history_entries(state, restore),
     )
+
+
+def _fences_to_disarm(desired: DesiredCluster, restore: Restore) -> tuple[str, ...]:
+    """Return the stale fences in the staged data.
+
+    Rolling back a migration's copy opens the cluster. Any other rollback keeps a fence, because the data that it
+    returns to may have a writable copy elsewhere.
+    """
+    if restore.rollback:
+        return restore.fences if desired.restored and desired.restored.migration_fences else ()
+    return () if restore.for_migration else restore.fences
 
 
 def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
@@ -186,6 +203,9 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
         return None
     if not members.confirmed or not all(member.healthy for member in members.members) or desired.is_closed_to_clients:
         return None
+    if stale_fences(state):
+        return Plan(waiting="Disarming the fence that came with the restored data.")
+    restored = replace(restored, stale_fences=())
     if problem := _key_hash_problem(state):
         return Plan(waiting=f"Verifying the restored data. {problem}")
     key_report, now = state.observed.restored_keys, timestamp(state.observed.at)

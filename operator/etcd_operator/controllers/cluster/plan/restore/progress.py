@@ -23,6 +23,7 @@ from etcd_operator.controllers.cluster.plan.restore.staging import describe_stag
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore, Restored
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
+from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.helper.protocol import ErrorCode
@@ -176,7 +177,8 @@ def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreP
             message = sentences(outcome, warning if restored.problem else "", _describe_second_outage(state))
             result = _build_progress(state, restored.id, "RolledBack", message)
         case "Completed":
-            message = sentences("All members have the restored data.", _describe_second_outage(state))
+            fence = "The cluster rejects writes until its fence is lifted." if migration_fences(state) else None
+            message = sentences("All members have the restored data.", fence, _describe_second_outage(state))
             result = _build_progress(state, restored.id, "Completed", message)
         case "Failed":
             message = sentences(restored.problem, "The cluster still serves this data.", _describe_remedies(state))

@@ -19,9 +19,11 @@ from etcd_operator.controllers.cluster.plan.restore.rollback import diagnose_rol
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FETCH_CONTAINER, FINISH_CONTAINER
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
+from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
@@ -58,6 +60,7 @@ class StagingVolume:
         permanent: Whether a retry would fail in the same way.
         error_code: The agent's `ErrorCode` for a permanent problem, or "".
         backup: The downloaded backup, or `None` if the pod has not reported one.
+        fences: The IDs of the fences in the staged data, in hex. Empty until it is `done`.
     """
 
     member: str
@@ -68,6 +71,7 @@ class StagingVolume:
     permanent: bool = False
     error_code: str = ""
     backup: DownloadedBackup | None = None
+    fences: tuple[str, ...] = ()
 
 
 def requested_restore(state: ClusterState) -> RestoreRequest | None:
@@ -175,7 +179,26 @@ def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str
         return f"The restore history has reached {MAX_HISTORY_ENTRIES} entries. Restore into a new EtcdCluster instead."
     if mismatch := version_problem(request.etcd_version or "", desired.spec.version):
         return mismatch.message
+    if request.for_migration and (problem := migration_problem(state)):
+        return problem
     return ABANDONED_MESSAGE if is_abandoned(state, request) else None
+
+
+def migration_problem(state: ClusterState) -> str | None:
+    """Return why the cluster must not receive a migration's copy, or `None` if no reason is known.
+
+    Without the fence, clients could make writes that the copy then replaces at a lower revision.
+    """
+    members, restored = state.membership, state.desired.restored
+    if members.confirmed and not migration_fences(state):
+        return (
+            "A restore with forMigration requires a fenced cluster. Use an EtcdMigration, or restore without "
+            "forMigration."
+        )
+    if restored and set(restored.migration_fences).intersection(migration_fences(state)):
+        # Rolling back the second copy would lift the fence of the first.
+        return f"The cluster still holds the fenced copy from restore {restored.id}. Roll that restore back first."
+    return None
 
 
 def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | None:
@@ -220,7 +243,7 @@ def staging_volume_of(state: ClusterState, restore: Restore, member: str) -> Sta
             # Without the manifest, the backup's digest, version and revision cannot be checked.
             problem = f"The result of pod {pod.name} is unreadable. Check that the agent image matches the operator."
             return replace(volume, problem=problem, permanent=True)
-        return replace(volume, done=True)
+        return replace(volume, done=True, fences=_staged_fences(status))
     if restore.rollback and (diagnosis := diagnose_rollback_pod(pod)):
         problem, permanent = diagnosis
         return replace(volume, problem=problem, permanent=permanent)
@@ -249,6 +272,12 @@ def next_retry_time(pod: Pod, restore: Restore) -> datetime:
     return last + min(
         max((last - datetime.fromisoformat(restore.since)) / 2, MIN_STAGING_RETRY_DELAY), MAX_STAGING_RETRY_DELAY
     )
+
+
+def _staged_fences(status: Succeeded) -> tuple[str, ...]:
+    """Parse the result of the last container. A fence that it does not report is never disarmed."""
+    fences = status.result.get("fences")
+    return tuple(str(fence)[:16] for fence in fences[:MAX_FENCES]) if isinstance(fences, list) else ()
 
 
 def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:

@@ -13,6 +13,8 @@ Each state of a restore is recorded on the ConfigMap and the StatefulSet before 
 
 A rollback never reactivates an old directory. It restores the retained data at a revision above any that clients have
 seen. It stages only the volume of the member with the most up-to-date log, and the other members join that one.
+
+A restore for a migration replaces a fenced cluster with a fenced copy, and keeps the copy's revisions.
 """
 
 from dataclasses import replace
@@ -39,6 +41,7 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     describe_cutover_blocker,
     describe_missing_backup,
     hash_restore_request,
+    migration_problem,
     next_retry_time,
     pending_restore_request,
     restore_request_problem,
@@ -130,6 +133,9 @@ def _plan_staging(state: ClusterState) -> Plan | None:
         return _begin(state, request)
     if restore.phase == "Failed":
         return _retry_bootstrap_restore(state, restore) if desired.awaits_backup else None
+    if restore.for_migration and (problem := migration_problem(state)):
+        failed = replace(restore, phase="Failed", since=timestamp(state.observed.at), problem=problem)
+        return record_restore(desired, failed, f"The restore failed. {problem}")
     if any(member not in _stageable_members(state, request) for member in restore.members):
         return _begin(state, request)
     if restore.rollback and not restore.source:
@@ -164,15 +170,17 @@ def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
         missing = "The agent image is unknown. Set AGENT_IMAGE on the operator." if members else "No volume is usable."
         return Plan(waiting=f"The restore cannot start. {missing}")
     revision = desired.restored.revision_before if desired.restored and request.rollback else request.revision or 0
+    for_migration = request.for_migration and not request.rollback
     restore = Restore(
         id=request.id,
         request_hash=hash_restore_request(request),
         phase="Staging",
         since=timestamp(state.observed.at),
         rollback=request.rollback,
+        for_migration=for_migration,
         directory_id=state.observed.fresh_directory_id,
         members=members,
-        revision_bump=bump_for(state, revision),
+        revision_bump=0 if for_migration else bump_for(state, revision),
         assumed_revision=revision,
     )
     if request.rollback and desired.restore and desired.restore.unreadable_directories:
@@ -190,6 +198,8 @@ def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
 
 def _correct_bump(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
     """Stage the data again if the revision bump turns out to be too large or too small."""
+    if restore.for_migration:
+        return None
     revision = max((volume.backup.revision for volume in volumes if volume.backup), default=restore.assumed_revision)
     uses_default = state.observed.cluster.spec.recovery.revision_bump is None
     gap = revision + restore.revision_bump - highest_revision(state)
@@ -274,6 +284,8 @@ def _stage_volumes(state: ClusterState, restore: Restore, request: RestoreReques
         return Plan(steps=steps, waiting=describe_staging(state, restore, volumes))
     if describe_cutover_blocker(state) or not all(volume.done for volume in volumes):
         return Plan(waiting=describe_staging(state, restore, volumes))
+    if restore.for_migration and not state.membership.confirmed:
+        return Plan(waiting="All volumes are staged. Waiting for a quorum to confirm that the cluster is fenced.")
     return _begin_cutover(state, restore, volumes)
 
 
@@ -330,6 +342,8 @@ def _create_staging_pods(
 
 def _incompatibility_reason(state: ClusterState, request: RestoreRequest, volumes: list[StagingVolume]) -> str | None:
     """Return why the downloaded backup does not match the cluster or the request, or `None` if no mismatch is known."""
+    if request.for_migration and not request.rollback and any(volume.done and not volume.fences for volume in volumes):
+        return "The backup was not taken behind a fence, so its copy would accept writes. Restore without forMigration."
     for backup in filter(None, (volume.backup for volume in volumes)):
         if mismatch := version_problem(backup.version, state.desired.spec.version):
             return mismatch.message
@@ -379,6 +393,7 @@ def _begin_cutover(state: ClusterState, restore: Restore, volumes: list[StagingV
             f"{old_member.name}/{desired.member_record(old_member.name).directory_id}"
             for old_member in state.membership.members
         ),
+        fences=volumes[0].fences,
         highest_revision=highest_revision(state),
         revision=backup.revision if backup else (previous.revision_before if previous else 0),
         latest_revision=backup.latest_revision if backup else 0,

@@ -176,7 +176,7 @@ def _is_cleanup_safe(state: ClusterState, target: MemberState) -> bool:
         return False
     if missing_members(state) or surplus_members(state) or members.learners or not members.confirmed:
         return False
-    if members.has_corruption_alarm or desired.is_recovering:
+    if members.has_corruption_alarm or members.fences or desired.is_recovering:
         return False
     if desired.restore is not None and desired.restore.phase != "Failed":
         return False  # The restore is staging directories or reading retained data.

@@ -26,6 +26,7 @@ from etcd_operator.controllers.cluster.state.access_control import allowed_ident
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, Phase, StoredCA
 from etcd_operator.controllers.cluster.state.clients import clients_by_name
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.issuer import offered_ca, requested_issuer
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
@@ -132,6 +133,8 @@ def rotation_blocker(state: ClusterState) -> str | None:
         return "The members must first restart for a spec change."
     if not state.membership.confirmed:
         return "The operator cannot reach a quorum."
+    if state.membership.fences:
+        return FENCED_MESSAGE
     for member in state.membership.members:
         if not member.healthy:
             return member.unhealthy_message

@@ -37,7 +37,7 @@ FETCH_CONTAINER = "fetch"
 SOURCE_CONTAINER = "source"
 #: Runs etcdutl.
 RESTORE_CONTAINER = "restore"
-#: Exits last, when the directory is complete.
+#: Exits last, when the directory is complete, and reports the fences in it.
 FINISH_CONTAINER = "finish"
 #: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
 _CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
@@ -63,8 +63,8 @@ def build_staging_pod(
     desired: DesiredCluster, restore: Restore, access: StoreAccess, target: StagingTarget
 ) -> Manifest:
     """Build the pod that stages a backup on a member's volume."""
-    max_revision = f"--max-revision={restore.max_source_revision}"
-    fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", max_revision)
+    limit = [] if restore.for_migration else [f"--max-revision={restore.max_source_revision}"]
+    fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", *limit)
     fetch["command"].append(f"--quota-bytes={desired.spec.options.quota_backend_bytes.bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
@@ -141,7 +141,11 @@ def _pod(
 
 
 def _restore_command(desired: DesiredCluster, restore: Restore, member: str) -> list[str]:
-    """Build the etcdutl command. `--mark-compacted` forces clients that watch an older revision to list again."""
+    """Build the etcdutl command. `--mark-compacted` forces clients that watch an older revision to list again.
+
+    A migration's copy keeps its revisions and history, so that the clients of its source can continue their watches.
+    """
+    bump_flags = [] if restore.for_migration else [f"--bump-revision={restore.revision_bump}", "--mark-compacted"]
     restored = replace(desired, bootstrap_id=restore.directory_id)
     initial_cluster = ",".join(f"{name}={restored.peer_url(name)}" for name in sorted(restore.members))
     return [
@@ -154,8 +158,7 @@ def _restore_command(desired: DesiredCluster, restore: Restore, member: str) -> 
         f"--initial-cluster={initial_cluster}",
         f"--initial-cluster-token={restored.token}",
         f"--initial-advertise-peer-urls={restored.peer_url(member)}",
-        f"--bump-revision={restore.revision_bump}",
-        "--mark-compacted",
+        *bump_flags,
     ]
 
 

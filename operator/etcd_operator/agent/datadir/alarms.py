@@ -1,0 +1,27 @@
+"""Read the alarms in the database of a stopped member (server/storage/schema/alarm.go)."""
+
+from pathlib import Path
+
+from etcd_operator.agent.datadir.protobuf import DamagedError, decode_fields
+from etcd_operator.core.etcd.fence import fence_alarm, is_fence
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.snapshot.bbolt import Database
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+
+#: The fields of etcdserverpb.AlarmMember, which is the key of an entry, and the value of AlarmType.CORRUPT.
+_MEMBER_ID_FIELD, _TYPE_FIELD, _CORRUPT = 1, 2, 2
+
+
+def read_fences(directory: Path) -> list[str]:
+    """Return the IDs of the fences in a data directory, in hex. Alarms that exist only in the log are not included.
+
+    An unreadable database has none. That is safe: the operator then neither disarms a fence nor relies on one.
+    """
+    try:
+        with (directory / "member" / "snap" / "db").open("rb") as file:
+            entries = next((entries for name, entries in Database(file).buckets() if name == b"alarm"), ())
+            alarms = [decode_fields(entry.key) for entry in entries]
+    except (InvalidSnapshotError, DamagedError):
+        return []
+    member_ids = (alarm.get(_MEMBER_ID_FIELD) for alarm in alarms if alarm.get(_TYPE_FIELD) == _CORRUPT)
+    return [hex_id(number) for number in member_ids if isinstance(number, int) and is_fence(fence_alarm(number))]
