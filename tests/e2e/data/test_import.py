@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from devtools.s3_server import S3Server
-from e2e.data.test_backup import BUCKET, apply_s3_secrets
+from devtools.s3_server import BUCKET, S3Server
+from e2e.data.test_backup import apply_s3_secrets
 from e2e.data.test_restore import restore, store_of, wait_restore_state
 from e2e.framework.cluster import Etcd, kill_operator
 from integration.etcd_processes import OLDEST_SOURCE_VERSION

@@ -19,6 +19,9 @@ from model.simulator.membership import History, RaftMembership, cluster_id, memb
 from model.simulator.users import Users
 from support.helpers import agent_error, agent_result
 
+#: A larger backup fits on no simulated volume.
+VOLUME_BYTES = 2**40
+
 
 @dataclass
 class Backup:
@@ -31,6 +34,8 @@ class Backup:
     #: The Secret with the private key, or "" if the backup is not encrypted.
     identity_secret: str = ""
     alarms: frozenset[Alarm] = frozenset()
+    version: str = "3.7.3"
+    size_bytes: int = 0
 
 
 @dataclass
@@ -38,6 +43,8 @@ class Backups:
     """The backup store. `broken` lists the backups that are permanently unreadable."""
 
     by_name: dict[str, Backup] = field(default_factory=dict)
+    #: Snapshot files by their path. Only a pod that is told to import finds them.
+    files: dict[str, Backup] = field(default_factory=dict)
     unreachable: bool = False
     broken: set[str] = field(default_factory=set)
     #: Data directories that a staging pod's etcd cannot open.
@@ -64,19 +71,29 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
     if "fetch" in commands:
         env = {item["name"]: item.get("value") for item in pod["spec"]["initContainers"][0]["env"]}
         name = str(env["BACKUP_NAME"])
-        if backups.unreachable or name in backups.broken or name not in backups.by_name:
+        stored = backups.files if "BACKUP_IMPORT" in env else backups.by_name
+        if backups.unreachable or name in backups.broken or name not in stored:
             error = agent_error("The backup is damaged.", retryable=False, code="BackupDamaged")
             if backups.unreachable:
                 error = agent_error("The request to the store timed out.", code="StoreError")
             _finish_pod(pod, "Failed", 1, error, clock())
             return
-        backup = backups.by_name[name]
+        backup = stored[name]
+        if backup.size_bytes > VOLUME_BYTES:
+            error = agent_error("Increase spec.storage.size.", retryable=False, code="InsufficientSpace")
+            _finish_pod(pod, "Failed", 1, error, clock())
+            return
+        quota = next(word for word in commands["fetch"] if word.startswith("--quota-bytes="))
+        if backup.size_bytes >= int(quota.partition("=")[2]):
+            error = agent_error("The keys exceed the quota.", retryable=False, code="QuotaExceeded")
+            _finish_pod(pod, "Failed", 1, error, clock())
+            return
         if backup.identity_secret and backup.identity_secret not in _secrets_of_first_container(pod):
             error = agent_error("No private key matches.", retryable=False, code="DecryptionKeyMissing")
             _finish_pod(pod, "Failed", 1, error, clock())
             return
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
-        result |= {"etcd_version": "3.7.3", "snapshot_sha256": name}
+        result |= {"etcd_version": backup.version, "snapshot_sha256": name, "auth_enabled": backup.auth_enabled}
     else:
         source = _old_data(commands["source"], volume, etcd)
         if any(source is item for item in backups.unreadable_data):

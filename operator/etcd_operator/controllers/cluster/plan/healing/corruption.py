@@ -18,10 +18,11 @@ from etcd_operator.controllers.cluster.plan.membership.changes import (
     missing_members,
     plan_member_removal,
 )
+from etcd_operator.controllers.cluster.state.alarms import has_restored_anonymous_alarm, is_of_former_member
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.core.etcd.fence import fence_alarm, is_fence
+from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, hex_id
 from etcd_operator.core.etcd.options import minor_number
 
@@ -41,7 +42,7 @@ def replace_corrupt_member(state: ClusterState) -> Plan | None:
 
 
 def disarm_stale_alarms(state: ClusterState) -> Plan | None:
-    """Disarm the alarms of removed members, and 3.5's CORRUPT alarm once all voters have the same data.
+    """Disarm the alarms of former members, and a CORRUPT alarm that names none once all voters have the same data.
 
     etcd would enforce a removed member's alarms forever. A fence is disarmed only if it came with restored data.
 
@@ -57,7 +58,6 @@ def disarm_stale_alarms(state: ClusterState) -> Plan | None:
             DisarmAlarm(member=fence, alarm=fence_alarm(int(fence, 16)), via_member=via_member.name, reason=reason)
             for fence in sorted(fences)
         )
-    known_ids = members.listed_ids | {0}
     keeps_nospace = _alarmed_member_ids(state) or members.fences
     kinds = {AlarmKind.CORRUPT} if keeps_nospace else {AlarmKind.CORRUPT, AlarmKind.NOSPACE}
     steps = tuple(
@@ -65,10 +65,12 @@ def disarm_stale_alarms(state: ClusterState) -> Plan | None:
             member=hex_id(alarm.member_id), alarm=alarm, via_member=via_member.name, reason="The member was removed."
         )
         for alarm in sorted(members.alarms, key=lambda alarm: (alarm.member_id, alarm.kind))
-        if alarm.member_id not in known_ids and alarm.kind in kinds and not is_fence(alarm)
+        if is_of_former_member(state, alarm) and alarm.kind in kinds
     )
     voters = {member.name for member in members.voters}
-    if not steps and _is_legacy_anonymous_alarm(state) and _consistent_majority(state) == voters:
+    is_restored = has_restored_anonymous_alarm(state) and _alarmed_member_ids(state) == {0}
+    is_inconclusive = is_restored or _is_legacy_anonymous_alarm(state)
+    if not steps and is_inconclusive and _consistent_majority(state) == voters:
         alarm = Alarm(member_id=0, kind=AlarmKind.CORRUPT)
         reason = "All members have the same data."
         return Plan.of(DisarmAlarm(member="0", alarm=alarm, via_member=via_member.name, reason=reason))
@@ -79,6 +81,8 @@ def describe_corruption(state: ClusterState) -> str | None:
     """Describe the CORRUPT alarm for the status, or return `None` if there is none."""
     if not state.membership.has_corruption_alarm:
         return None
+    if has_restored_anonymous_alarm(state):
+        return "The restored data has a CORRUPT alarm. The operator disarms it when all members have the same keys."
     prefix = "The cluster rejects writes because the members' data differs (alarm CORRUPT)."
     if corrupt_member := _find_corrupt_member(state):
         return f"{prefix} Member {corrupt_member.name} differs from the others and is being replaced."

@@ -22,6 +22,7 @@ from etcd_operator.controllers.cluster.plan.storage.cluster_id import record_new
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
+from etcd_operator.controllers.cluster.state.alarms import has_restored_alarms
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member
 from etcd_operator.controllers.cluster.state.fence import stale_fences
@@ -205,6 +206,8 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
         return None
     if stale_fences(state):
         return Plan(waiting="Disarming the fence that came with the restored data.")
+    if has_restored_alarms(state):
+        return Plan(waiting="Disarming the alarms that came with the restored data.")
     restored = replace(restored, stale_fences=())
     if problem := _key_hash_problem(state):
         return Plan(waiting=f"Verifying the restored data. {problem}")

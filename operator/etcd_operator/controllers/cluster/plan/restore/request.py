@@ -25,13 +25,18 @@ from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
-from etcd_operator.core.helper.protocol import Failed, Succeeded
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, Pod
+from etcd_operator.core.problem import sentences
 
 #: Bounds on the delay before staging is retried. The delay is half of the time spent so far.
 MIN_STAGING_RETRY_DELAY, MAX_STAGING_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=5)
+_NO_EXPANSION_MESSAGE = (
+    "Volumes are not expanded before bootstrap, so delete the EtcdCluster and its empty PersistentVolumeClaims, and "
+    "create it again with the larger size."
+)
 ABANDONED_MESSAGE = "This restore failed or was canceled earlier. To try again, use a different name."
 
 
@@ -247,6 +252,9 @@ def staging_volume_of(state: ClusterState, restore: Restore, member: str) -> Sta
     if restore.rollback and (diagnosis := diagnose_rollback_pod(pod)):
         problem, permanent = diagnosis
         return replace(volume, problem=problem, permanent=permanent)
+    if isinstance(status, Failed) and status.code == ErrorCode.INSUFFICIENT_SPACE and not state.desired.bootstrapped:
+        problem = sentences(status.message, _NO_EXPANSION_MESSAGE)
+        return replace(volume, problem=problem, permanent=not status.retryable, error_code=status.code)
     if isinstance(status, Failed) and not status.retryable:
         return replace(volume, problem=status.message, permanent=True, error_code=status.code)
     return replace(volume, problem=diagnose_helper_pod(state, member, pod))
