@@ -1612,7 +1612,8 @@ spec:
                                       rule: isCIDR(self)
                     backupsTo:
                       description: 'Destinations that backup and restore pods may connect to: the object store,
-                        and the service that issues its credentials. If empty, all destinations are allowed.'
+                        and the service that issues its credentials. The pods of an EtcdMigration need its source
+                        here. If empty, all destinations are allowed.'
                       type: array
                       maxItems: 32
                       x-kubernetes-list-type: atomic

@@ -469,8 +469,7 @@ spec:
                   required:
                     - id
                     - fenceID
-                    - targetUID
-                    - targetClusterID
+                    - startedAt
                   properties:
                     id:
                       description: Identifies the cutover in the names of its objects.
@@ -481,12 +480,18 @@ spec:
                         the ID.
                       type: string
                       maxLength: 512
+                    startedAt:
+                      description: Time when the phase Preparing began.
+                      type: string
+                      format: date-time
+                      maxLength: 64
                     targetUID:
                       description: UID of the EtcdCluster. The cutover does not continue with a recreated one.
                       type: string
                       maxLength: 512
                     targetClusterID:
-                      description: etcd cluster ID of the empty target, in hexadecimal. The copy has another one.
+                      description: etcd cluster ID of the empty target, in hexadecimal. If it is omitted, this cutover
+                        has not fenced the target.
                       type: string
                       maxLength: 512
                     copyStartedAt:
@@ -538,12 +543,17 @@ spec:
                   description: Result of the comparison of the source and the target.
                   type: object
                   required:
+                    - clusterID
                     - revision
                     - keys
                     - leases
                     - digest
                     - verifiedAt
                   properties:
+                    clusterID:
+                      description: etcd cluster ID of the copy, in hexadecimal.
+                      type: string
+                      maxLength: 512
                     revision:
                       description: etcd revision.
                       type: integer
@@ -558,13 +568,14 @@ spec:
                       type: string
                       maxLength: 512
                     verifiedAt:
-                      description: Time when the comparison ended.
+                      description: Time of the comparison.
                       type: string
                       format: date-time
                       maxLength: 64
                 liftFenceCommand:
                   description: Command that makes the source accept writes again if the operator is unavailable.
-                    It is shown only while running it loses no data.
+                    It is shown only while running it loses no data. Run it in a directory that has the keys of
+                    the source's Secrets as files.
                   type: string
                   maxLength: 4096
                 binding:

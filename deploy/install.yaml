@@ -2090,7 +2090,8 @@ spec:
                 properties:
                   backupsTo:
                     description: 'Destinations that backup and restore pods may connect to: the object store, and
-                      the service that issues its credentials. If empty, all destinations are allowed.'
+                      the service that issues its credentials. The pods of an EtcdMigration need its source here.
+                      If empty, all destinations are allowed.'
                     items:
                       description: A source or destination of traffic, as in a NetworkPolicy.
                       properties:
@@ -5839,8 +5840,14 @@ spec:
                     format: date-time
                     maxLength: 64
                     type: string
+                  startedAt:
+                    description: Time when the phase Preparing began.
+                    format: date-time
+                    maxLength: 64
+                    type: string
                   targetClusterID:
-                    description: etcd cluster ID of the empty target, in hexadecimal. The copy has another one.
+                    description: etcd cluster ID of the empty target, in hexadecimal. If it is omitted, this cutover
+                      has not fenced the target.
                     maxLength: 512
                     type: string
                   targetUID:
@@ -5850,8 +5857,7 @@ spec:
                 required:
                 - id
                 - fenceID
-                - targetUID
-                - targetClusterID
+                - startedAt
                 type: object
               binding:
                 description: Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration
@@ -5945,7 +5951,8 @@ spec:
                 type: string
               liftFenceCommand:
                 description: Command that makes the source accept writes again if the operator is unavailable. It
-                  is shown only while running it loses no data.
+                  is shown only while running it loses no data. Run it in a directory that has the keys of the source's
+                  Secrets as files.
                 maxLength: 4096
                 type: string
               message:
@@ -6069,6 +6076,10 @@ spec:
               verification:
                 description: Result of the comparison of the source and the target.
                 properties:
+                  clusterID:
+                    description: etcd cluster ID of the copy, in hexadecimal.
+                    maxLength: 512
+                    type: string
                   digest:
                     description: SHA-256 digest of all keys, values, revisions and lease IDs.
                     maxLength: 512
@@ -6083,11 +6094,12 @@ spec:
                     description: etcd revision.
                     type: integer
                   verifiedAt:
-                    description: Time when the comparison ended.
+                    description: Time of the comparison.
                     format: date-time
                     maxLength: 64
                     type: string
                 required:
+                - clusterID
                 - revision
                 - keys
                 - leases

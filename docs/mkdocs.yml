@@ -117,6 +117,7 @@ nav:
       - troubleshooting/schedule.md
       - troubleshooting/restore.md
       - troubleshooting/binding.md
+      - troubleshooting/migration.md
       - troubleshooting/alerts.md
       - how-to/support-report.md
   - Reference:
@@ -125,6 +126,7 @@ nav:
           - reference/etcdbackup.md
           - reference/etcdbackupschedule.md
           - reference/etcdrestore.md
+          - reference/etcdmigration.md
           - reference/apiserverbinding.md
           - reference/annotations.md
           - reference/ignored-settings.md
@@ -165,3 +167,4 @@ nav:
           - decisions/backups.md
           - decisions/restores.md
           - decisions/bindings.md
+          - decisions/migration.md

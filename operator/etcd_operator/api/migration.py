@@ -178,10 +178,12 @@ class Attempt(ApiModel):
     """Identifies the cutover in the names of its objects."""
     fence_id: Annotated[ShortText, Field(alias="fenceID")]
     """The fence is a CORRUPT alarm for this member ID, in hexadecimal. No member has the ID."""
-    target_uid: Annotated[ShortText, Field(alias="targetUID")]
+    started_at: Time
+    """Time when the phase Preparing began."""
+    target_uid: Annotated[ShortText | None, Field(alias="targetUID")] = None
     """UID of the EtcdCluster. The cutover does not continue with a recreated one."""
-    target_cluster_id: Annotated[ShortText, Field(alias="targetClusterID")]
-    """etcd cluster ID of the empty target, in hexadecimal. The copy has another one."""
+    target_cluster_id: Annotated[ShortText | None, Field(alias="targetClusterID")] = None
+    """etcd cluster ID of the empty target, in hexadecimal. If it is omitted, this cutover has not fenced the target."""
     copy_started_at: Time | None = None
     """Time when the phase Copying began. If it is omitted, this cutover has not fenced the source."""
     fenced_revision: int | None = None
@@ -195,6 +197,8 @@ class Attempt(ApiModel):
 class Verification(ApiModel):
     """What the source and the target had in common before the target opened."""
 
+    cluster_id: Annotated[ShortText, Field(alias="clusterID")]
+    """etcd cluster ID of the copy, in hexadecimal."""
     revision: int
     """etcd revision."""
     keys: int
@@ -204,7 +208,7 @@ class Verification(ApiModel):
     digest: ShortText
     """SHA-256 digest of all keys, values, revisions and lease IDs."""
     verified_at: Time
-    """Time when the comparison ended."""
+    """Time of the comparison."""
 
 
 _Findings = Annotated[tuple[Finding, ...], Truncated(32), Field(json_schema_extra=ATOMIC)]
@@ -252,7 +256,7 @@ class EtcdMigrationStatus(ApiModel):
     """Result of the comparison of the source and the target."""
     lift_fence_command: LongText | None = None
     """Command that makes the source accept writes again if the operator is unavailable. It is shown only while running
-    it loses no data.
+    it loses no data. Run it in a directory that has the keys of the source's Secrets as files.
     """
     binding: ShortText | None = None
     """Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration is deleted."""

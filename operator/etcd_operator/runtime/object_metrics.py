@@ -79,6 +79,16 @@ BINDING_CONDITION = Gauge(
     "its own namespace and no cluster.",
     (*CLUSTER_LABELS, "binding_namespace", "binding", *_CONDITION_LABELS),
 )
+MIGRATION_CONDITION = Gauge(
+    "migration_condition",
+    "1 for the current status and reason of each condition of the EtcdMigration. The reason of Ready is the phase.",
+    (*CLUSTER_LABELS, "migration", *_CONDITION_LABELS),
+)
+MIGRATION_DOWNTIME_START = Gauge(
+    "migration_downtime_start_timestamp_seconds",
+    "Unix time when the cutover began to fence the source. Absent after the fence is lifted or the target has opened.",
+    (*CLUSTER_LABELS, "migration"),
+)
 GAUGES = (
     OBJECTS,
     PHASE,
@@ -92,6 +102,8 @@ GAUGES = (
     LAST_BACKUP,
     BACKUP_TOO_OLD,
     BINDING_CONDITION,
+    MIGRATION_CONDITION,
+    MIGRATION_DOWNTIME_START,
 )
 
 
@@ -143,6 +155,8 @@ def _object_samples(key: Key, manifest: Manifest) -> Iterator[Sample]:
             yield from _backup_samples((key.namespace, manifest["spec"]["clusterRef"]["name"]), status)
         case "EtcdBackupSchedule":
             yield from _schedule_samples((key.namespace, manifest["spec"]["clusterRef"]["name"], key.name), status)
+        case "EtcdMigration":
+            yield from _migration_samples((key.namespace, manifest["spec"]["clusterRef"]["name"], key.name), status)
         case "ApiServerBinding":
             # A binding that is not allowed must not add series or alerts to the cluster that it names.
             is_refused = _find_condition(status, "Ready").get("reason") == BindingReason.NAMESPACE_NOT_ALLOWED
@@ -181,6 +195,13 @@ def _schedule_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sam
         is_stopped = up_to_date["reason"] in (ScheduleReason.INVALID_SPEC, INPUT_TOO_LARGE)
         is_too_old = up_to_date["status"] == "False" or is_stopped
         yield Sample(BACKUP_TOO_OLD, labels, is_too_old)
+
+
+def _migration_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:
+    yield from _condition_samples(MIGRATION_CONDITION, labels, status)
+    attempt = status.get("attempt", {})
+    if "copyStartedAt" in attempt and "liftedAt" not in attempt and "openedAt" not in status:
+        yield Sample(MIGRATION_DOWNTIME_START, labels, _unix_time(attempt["copyStartedAt"]))
 
 
 def _condition_samples(gauge: Gauge, labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:

@@ -25,6 +25,7 @@ BASES = {
     "etcdbackupschedule": "etcdbackupschedule.yaml",
     "etcdrestore": "etcdrestore.yaml",
     "apiserverbinding": "apiserverbinding-hosted.yaml",
+    "etcdmigration": "etcdmigration.yaml",
 }
 SHORT_NAMES = {
     "etcd": "etcdcluster",

@@ -43,12 +43,14 @@ TENANT_RULES = [
 MINE, THEIRS = {"name": "mine"}, {"name": "theirs"}
 STORE = {"s3": {"bucket": "b", "credentialsRef": MINE}}
 SIDECAR = {"spec": {"containers": [{"name": "shell", "image": "shell"}]}}
+SOURCE = {"endpoints": ["https://old:2379"], "tlsRef": MINE, "passwordRef": MINE}
 VALID_SPECS: dict[str, Manifest] = {
     "EtcdCluster": {},
     "EtcdBackup": {"clusterRef": {"name": "a"}, "store": STORE},
     "EtcdBackupSchedule": {"clusterRef": {"name": "a"}, "store": STORE, "schedule": "@daily"},
     "EtcdRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": MINE}},
     "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"kubeadm": {"kubeconfigRef": MINE}}},
+    "EtcdMigration": {"clusterRef": {"name": "a"}, "source": SOURCE, "kubeadm": {"kubeconfigRef": MINE}},
 }
 
 
@@ -71,6 +73,7 @@ def with_template(template: Manifest) -> Iterator[Manifest]:
     yield resource("EtcdBackup", podTemplate=template)
     yield resource("EtcdBackupSchedule", podTemplate=template)
     yield resource("ApiServerBinding", agent={"podTemplate": template})
+    yield resource("EtcdMigration", kubeadm={"kubeconfigRef": MINE, "agent": {"podTemplate": template}})
 
 
 def with_store(**store: Any) -> Iterator[Manifest]:
@@ -151,10 +154,15 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret theirs", [resource("ApiServerBinding", target={"kubeadm": {"kubeconfigRef": THEIRS}})]
+    yield (
+        "Secret theirs",
+        [resource("EtcdMigration", source=SOURCE | {key: THEIRS}) for key in ("tlsRef", "passwordRef")],
+    )
+    yield "Secret theirs", [resource("EtcdMigration", kubeadm={"kubeconfigRef": THEIRS})]
     yield "may not patch", [resource("ApiServerBinding", target={key: THEIRS}) for key in ("deployment", "statefulSet")]
     yield "key files", with_cluster_spec(options={"extra": {"auth-token": "jwt,priv-key=/tls/peer/tls.key"}})
     yield RESTORE, [resource("EtcdCluster", {RESTORE: "{}"})]
-    yield INHERITED_SETTINGS, [resource("EtcdBackup", {INHERITED_SETTINGS: "{}"})]
+    yield INHERITED_SETTINGS, [resource(kind, {INHERITED_SETTINGS: "{}"}) for kind in ("EtcdBackup", "EtcdMigration")]
 
 
 AZURE = {"account": "abc", "container": "abc"}
@@ -336,6 +344,14 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {"bootstrap": {"from": {"backupRef": MINE}, "decryption": {"identityRef": THEIRS}}},
             {"spec": {"bootstrap": {"decryption": None}}},
             {"spec": {"bootstrap": {"from": {"backupRef": THEIRS}}}},
+        ),
+        *(
+            ("EtcdMigration", spec, {"metadata": {"labels": {"team": "a"}}}, {"spec": change})
+            for spec, change in (
+                ({"source": SOURCE | {"passwordRef": THEIRS}}, {"source": {"endpoints": ["https://attacker:2379"]}}),
+                ({"source": SOURCE | {"tlsRef": THEIRS}}, {"cutover": True}),
+                ({"kubeadm": {"kubeconfigRef": THEIRS}}, {"cutover": True}),
+            )
         ),
         (
             "EtcdCluster",

@@ -131,6 +131,8 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     ),
     "slow-fsync": (HEALTHY | fsync(fast_percent=90), ["EtcdSlowFsync"]),
     "quota": (HEALTHY | quota(81), ["EtcdQuotaNearlyFull"]),
+    "short-migration": (HEALTHY | gauge(gauges.MIGRATION_DOWNTIME_START, "m", values="0x10 stale"), []),
+    "stuck-migration": (HEALTHY | gauge(gauges.MIGRATION_DOWNTIME_START, "m", values=NEVER), ["EtcdMigrationStuck"]),
     "recent-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily", values=NEVER), []),
     "stale-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily"), ["EtcdBackupStale"]),
     "short-lived-certificate": (HEALTHY | certificate(renewal=1800, expiry=3600), []),

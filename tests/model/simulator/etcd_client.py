@@ -94,6 +94,16 @@ class ModelClient:
     async def move_leader(self, endpoint: Endpoint, target_id: int, **_: float) -> None:
         self._write("move_leader", lambda: self._move(endpoint, target_id))
 
+    async def alarms(self, endpoint: Endpoint, **_: float) -> tuple[Alarm, ...]:
+        self._gate.check()
+        process = self._reach_as_root(endpoint)
+        if not self._etcd.is_ready(process):
+            raise EtcdError(ErrorKind.NO_LEADER, "no leader")
+        return tuple(process.data.applied.alarms)
+
+    async def raise_alarm(self, endpoint: Endpoint, alarm: Alarm, **_: float) -> None:
+        self._write("raise_alarm", lambda: self._log(endpoint, f"alarm {alarm.kind} {alarm.member_id}"))
+
     async def disarm(self, endpoint: Endpoint, alarm: Alarm, **_: float) -> None:
         self._write("disarm", lambda: self._log(endpoint, f"disarm {alarm.kind} {alarm.member_id}"))
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
+from etcd_operator.api.migration import MIGRATION_LABEL
+from etcd_operator.controllers.cluster.resources.helpers.relay_pod import RELAY_CONTAINER
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FINISH_CONTAINER
 from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOG_READER_CONTAINER
 from etcd_operator.core.helper.pod import Purpose, task_of
@@ -59,6 +61,8 @@ class Controllers:
         self.backups = Backups()
         #: Whether the API server admits a pod of the StatefulSet controller.
         self.admits: Callable[[Manifest], bool] = lambda pod: True
+        #: Runs a helper pod of an EtcdMigration.
+        self.sync_migration_pod: Callable[[Manifest], None] = lambda pod: None
         self._clock = clock
         for name in NODE_NAMES:
             store.create({"kind": "Node", "metadata": {"name": name, "labels": {HOSTNAME: name}}})
@@ -109,11 +113,15 @@ class Controllers:
             self._resize(claim)
         for pod in self.store.all("Pod"):
             self._bind(pod)
-            self._sync_pod(pod)
+            if MIGRATION_LABEL in Pod(pod).labels:
+                self.sync_migration_pod(pod)
+            else:
+                self._sync_pod(pod)
         for name in self.etcd.step():
             self._terminate(name, 0, "")
         for pod in self.store.all("Pod"):
-            self._probe_readiness(pod)
+            if not task_of(Pod(pod), Purpose.RELAY):
+                self._probe_readiness(pod)
 
     def _sync_stateful_set(self, owner: Manifest) -> None:
         if owner.get("status", {}).get("observedGeneration") != owner["metadata"]["generation"]:
@@ -211,6 +219,9 @@ class Controllers:
             self.store.remove(pod)
             self.nodes.volumes.pop(tmpfs_of(pod), None)
             return
+        if task_of(Pod(pod), Purpose.RELAY):
+            self._start_relay(pod)
+            return
         if directory_ids := task_of(Pod(pod), Purpose.CLEANUP):
             self.clean(pod, directory_ids.split(","))
             return
@@ -243,6 +254,14 @@ class Controllers:
         pod["status"]["phase"] = "Succeeded"
         pod["status"]["containerStatuses"] = [{"name": "clean", "state": {"terminated": {"exitCode": 0}}}]
         self.store.touch(pod)
+
+    def _start_relay(self, pod: Manifest) -> None:
+        """Start the relay. Staging pods read the backups directly, so it only has to look ready."""
+        if pod["status"]["phase"] == "Pending":
+            container = {"name": RELAY_CONTAINER, "state": {"running": {}}, "started": True, "ready": True}
+            pod["status"] = {"phase": "Running", "podIP": "10.0.250.1", "containerStatuses": [container]}
+            pod["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
+            self.store.touch(pod)
 
     def _sync_staging_pod(self, pod: Manifest) -> None:
         """Schedule a staging pod in one pass, and run it in the next."""

@@ -1,4 +1,4 @@
-"""Runs the real EtcdCluster controller against the simulator.
+"""Runs the real cluster, restore and migration controllers against the simulator.
 
 Only the Kubernetes client, the etcd client, the clocks and the random IDs are replaced. A test can crash the operator
 before or after any write to Kubernetes or etcd, which discards its in-memory state.
@@ -17,11 +17,13 @@ from etcd_operator.clients.kube.errors import KubeError, NotFound, Unavailable
 from etcd_operator.clients.kube.resources import ALL, Resource
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
 from etcd_operator.controllers.cluster.execute.executor import NameConflictError
+from etcd_operator.controllers.migration.controller import EtcdMigrationController
+from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberProbe, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
-from etcd_operator.runtime.controller import Key, Result
+from etcd_operator.runtime.controller import Controller, Key, Result
 from etcd_operator.runtime.settings import Settings
 from model.profiles import PROFILE
 from model.simulator.etcd import Etcd
@@ -75,6 +77,8 @@ class StoreKube:
         #: The error for every write of a kind, such as "apply Secret".
         self.denied: dict[str, KubeError] = {}
         self.writes: list[str] = []
+        #: Called when a write has been added to `writes`, before it takes effect.
+        self.before_write: Callable[[], object] = lambda: None
         self.reads = 0
         self.cache = WatchCache(cast(Kube, self))
         self._dead = False
@@ -174,6 +178,7 @@ class StoreKube:
         """Perform a write and inject its fault, if any. `failure` creates the error for a failed write."""
         self.check()
         self.writes.append(what)
+        self.before_write()
         self._admit(what)
         fault = self.faults.pop(len(self.writes), None)
         if fault == "crash before":
@@ -221,7 +226,9 @@ class Operator:
         meanwhile: Callable[[], None],
         namespace: str = "ns",
     ) -> None:
-        self._key = replace(KEY, namespace=namespace)
+        self._cluster_key = replace(KEY, namespace=namespace)
+        #: The object of the current or last reconcile.
+        self.key = self._cluster_key
         self._store = store
         self._etcd = etcd
         self._clock = clock
@@ -253,22 +260,29 @@ class Operator:
             new_id=self._next_id,
         )
         self.controller = EtcdClusterController(self.context)
+        controllers = (self.controller, EtcdRestoreController(self.context), EtcdMigrationController(self.context))
+        self._controllers: dict[str, Controller] = {controller.kind: controller for controller in controllers}
         self._observed_version = -1
 
-    def run(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
+    def run(
+        self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False, key: Key | None = None
+    ) -> list[str]:
         """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1.
 
-        `watch_lags` delays the events of all kinds for this reconcile. See `watches` for other delays.
+        `watch_lags` delays the events of all kinds for this reconcile. See `watches` for other delays. `key` selects an
+        EtcdRestore or an EtcdMigration instead of the EtcdCluster.
         """
+        self.key = key or self._cluster_key
         self.watches.record_changes()
         has_events = not watch_lags and self.watches.deliver()
-        changed = has_events or (self.has_event and not watch_lags)
-        if changed:
+        changed = key is not None or has_events or (self.has_event and not watch_lags)
+        if changed and key is None:
             self._observed_version = self._store.version
         kube = self.kube
         kube.faults, kube.writes, kube.reads = dict(faults or {}), [], 0
         try:
-            self.result = self._loop.run_until_complete(self.controller.reconcile(self._key, changed=changed))
+            reconcile = self._controllers[self.key.kind].reconcile(self.key, changed=changed)
+            self.result = self._loop.run_until_complete(reconcile)
         except Crashed:
             self.restart()
         except (KubeError, EtcdError, NameConflictError):

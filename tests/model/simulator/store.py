@@ -11,7 +11,7 @@ from typing import Any, Literal
 
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from support.manifests import claim_requested_size, is_terminating
 
@@ -77,6 +77,8 @@ class Store:
             "creationTimestamp": timestamp(self._clock()),
             "generation": 1,
         }
+        if stored["kind"] == "PersistentVolumeClaim":
+            stored.setdefault("status", {"phase": "Pending"})
         if stored["kind"] == "Service" and (spec := stored.get("spec")) and spec.get("clusterIP") != "None":
             spec["clusterIPs"] = [f"10.96.{self._uids // 250}.{self._uids % 250 + 1}"]
         self._objects[stored["kind"], stored["metadata"]["name"]] = stored
@@ -237,7 +239,11 @@ class Store:
                 self._orphan_dependents(manifest)
                 self.remove(manifest)
             elif FOREGROUND in finalizers and not self.dependents(manifest):
-                self.remove(manifest)
+                finalizers.remove(FOREGROUND)
+                if MIGRATION_FINALIZER in finalizers:
+                    self.touch(manifest)
+                else:
+                    self.remove(manifest)
             elif PROTECTION in finalizers and manifest["metadata"].get("deletionTimestamp"):
                 self._release(manifest)
 

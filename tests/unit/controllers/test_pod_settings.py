@@ -9,12 +9,12 @@ import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.backup.resources import (
     build_lookup_job,
     build_remove_job,
     build_save_job,
-    inherited_settings_annotation,
     job_settings,
 )
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
@@ -25,10 +25,12 @@ from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deplo
 from etcd_operator.controllers.cluster.resources.records import Recovery, Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.desired.revision import find_spec_problems
+from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
 from etcd_operator.core.backup.store_access import store_access
-from etcd_operator.core.helper.settings import RESERVED_VOLUMES
+from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
 from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.migration.protocol import Connection, CopyTask, MigrationTask, VerifyTask
 from kubectl_etcd.model.members import client_pod
 from support import backups
 from support.builders import live, make_state, observation
@@ -67,6 +69,17 @@ def etcdctl_pod(desired: DesiredCluster) -> Manifest:
     return client_pod(cluster_of(desired), Pod(member), "etcdctl")
 
 
+def migration_pod(desired: DesiredCluster, task: MigrationTask) -> Manifest:
+    source = {"endpoints": ["https://old:2379"], "tlsRef": {"name": "tls"}, "passwordRef": {"name": "password"}}
+    migration = EtcdMigration.model_validate({"spec": {"source": source, "clusterRef": {"name": "a"}}})
+    return MigrationBuilder(migration, cluster_of(desired), "i").pod("m", task, "mark")
+
+
+CONNECTION = Connection(endpoints=("https://old:2379",), tls_folder="/tls")
+COPY = CopyTask(source=CONNECTION, source_cluster_id="1", fence_id=1, backup_name="b", uid="u", namespace="n", name="m")
+VERIFY = VerifyTask(
+    source=CONNECTION, source_cluster_id="1", target=CONNECTION, empty_target_cluster_id="2", fence_id=1, revision=1
+)
 Builder = Callable[[DesiredCluster], Manifest]
 VOLUME_HELPERS: dict[str, Builder] = {
     "staging": lambda desired: staging_pod.build_staging_pod(desired, RESTORE, S3_ACCESS, TARGET),
@@ -85,6 +98,8 @@ OTHER_HELPERS: dict[str, Builder] = {
     "backup lookup": lambda desired: template_of(build_lookup_job(backup(), cluster_of(desired), image="i")),
     "backup deletion": lambda desired: template_of(build_remove_job(backup(), cluster_of(desired), image="i")),
     "relay": lambda desired: relay_pod(desired, LOCATION, image="i", directory_id="d"),
+    "migration copy": lambda desired: migration_pod(desired, COPY),
+    "migration verify": lambda desired: migration_pod(desired, VERIFY),
 }
 HELPERS = {**VOLUME_HELPERS, **OTHER_HELPERS, "etcdctl": etcdctl_pod}
 PODS: dict[str, Builder] = {
@@ -194,7 +209,7 @@ def test_sidecar_does_not_replace_a_container_of_the_operator() -> None:
 @pytest.mark.parametrize(("extra", "is_used"), [({}, True), ({"hostNetwork": True}, False)])
 def test_recorded_settings_are_validated(extra: Manifest, is_used: bool) -> None:
     desired = desired_with(resources={"limits": {"cpu": "1"}}, podTemplate={"spec": {"tolerations": TOLERATIONS}})
-    recorded = json.loads(inherited_settings_annotation(cluster_of(desired)) or "")
+    recorded = json.loads(inherited_settings_annotation(desired.spec) or "")
     recorded["podTemplate"]["spec"] |= extra
     raw = backups.raw_backup()
     raw["metadata"]["annotations"] = {INHERITED_SETTINGS: json.dumps(recorded)}

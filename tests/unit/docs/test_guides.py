@@ -15,6 +15,8 @@ from etcd_operator.core.apiserver import arguments, static_pod
 from etcd_operator.core.apiserver.reasons import Reason as BindingReason
 from etcd_operator.core.apiserver.task import KUBERNETES_DIR, PKI_FOLDER
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason, ScheduleReason
+from etcd_operator.core.migration.protocol import CheckReason
+from etcd_operator.core.migration.reasons import MigrationReason
 from support.docs import code_blocks
 from support.fakes.node import CERTIFICATE, NEW_FLAGS, NEW_SERVERS, OLD_FLAGS, pod
 
@@ -26,6 +28,7 @@ REASONS_BY_PAGE: dict[str, Iterable[str]] = {
     # An EtcdRestore also uses the phase of the cluster's restore as its reason, or Pending before there is one.
     "restore.md": {*RestoreReason, "Pending", *get_args(RestorePhase)},
     "binding.md": BindingReason,
+    "migration.md": {*MigrationReason, *CheckReason},
 }
 
 

@@ -84,6 +84,19 @@ def test_binding_that_is_not_allowed_adds_no_series_to_cluster() -> None:
     assert [labels[:4] for labels in series(metrics, "binding_condition")] == [("tenant", "", "tenant", "api")]
 
 
+def test_migration_downtime_ends_when_the_source_or_the_target_accepts_writes() -> None:
+    metrics, time = Metrics(), "1970-01-01T00:00:10Z"
+    for status, expected in (
+        ({"attempt": {}}, {}),
+        ({"attempt": {"copyStartedAt": time}}, {("ns", "a", "m"): 10}),
+        ({"attempt": {"copyStartedAt": time, "liftedAt": time}}, {}),
+        ({"attempt": {"copyStartedAt": time}, "openedAt": time}, {}),
+    ):
+        migration = {"spec": {"clusterRef": {"name": "a"}}, "status": status}
+        metrics.record_object(Key("EtcdMigration", "ns", "m"), migration)
+        assert series(metrics, "migration_downtime_start_timestamp_seconds") == expected
+
+
 def test_labels_do_not_collide_with_target_labels() -> None:
     target_labels = {"namespace", "cluster", "job", "instance", "pod", "container", "endpoint", "service"}
     assert not {label for gauge in GAUGES for label in gauge.labels} & target_labels

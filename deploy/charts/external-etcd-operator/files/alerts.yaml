@@ -213,6 +213,19 @@ groups:
         The API server of binding {{ $labels.binding }} may not have the current etcd configuration.
         Run: kubectl describe apiserverbinding {{ $labels.binding }} -n {{ $labels.binding_namespace }}
 
+  - alert: EtcdMigrationStuck
+    expr: |
+      time() - max by (etcd_namespace, etcd_cluster, migration) (
+        last_over_time(external_etcd_operator_migration_downtime_start_timestamp_seconds[2m])
+      ) > 900
+    labels:
+      severity: critical
+    annotations:
+      summary: The source of a migration has been fenced for 15 minutes, and the target is not open.
+      description: >-
+        Clients of the source of EtcdMigration {{ $labels.etcd_namespace }}/{{ $labels.migration }} may be unable to write.
+        Run: kubectl describe etcdmigration {{ $labels.migration }} -n {{ $labels.etcd_namespace }}
+
   - alert: EtcdMetricsMissing
     expr: |
       last_over_time((

@@ -32,7 +32,7 @@ spec:
     - apiGroups: [externaletcd.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
-      resources: [etcdclusters, etcdbackups, etcdbackupschedules, etcdrestores, apiserverbindings]
+      resources: [etcdclusters, etcdbackups, etcdbackupschedules, etcdrestores, apiserverbindings, etcdmigrations]
   matchConditions:
   # The operator copies settings only from objects that this policy has checked.
   - name: not-the-operator
@@ -58,6 +58,7 @@ spec:
       + {{ include $changed (list "cluster" "helpers.podTemplate") }}
       + {{ include $changed (list "spec" "podTemplate") }}
       + {{ include $changed (list "spec" "agent.podTemplate") }}
+      + {{ include $changed (list "spec" "kubeadm.agent.podTemplate") }}
   # A changed store is checked in full, because a new endpoint would receive the existing credentials. A changed
   # backup name or snapshot path is checked too, because those credentials would read another file.
   - name: stores
@@ -81,6 +82,10 @@ spec:
   - name: targets
     expression: >-
       {{ include $changed (list "spec" "target") }}
+  # Any change of a migration is checked in full. A new endpoint would receive the existing credentials, and
+  # spec.cutover uses them to stop the source and to reconfigure the control plane.
+  - name: migrations
+    expression: "variables.kind == 'EtcdMigration' && variables.spec != variables.oldSpec ? [variables.spec] : []"
   - name: podFields
     expression: >-
       variables.templates.map(template, template.?spec.orValue({}).filter(field,
@@ -168,7 +173,10 @@ spec:
       + variables.backends.map(backend, has(backend.credentialsRef), backend.credentialsRef)
       + variables.backends.map(backend, has(backend.caRef), backend.caRef)
       + variables.encryption.map(keys, has(keys.identityRef), keys.identityRef)
-      + variables.targets.map(target, has(target.kubeadm), target.kubeadm.kubeconfigRef))
+      + variables.targets.map(target, has(target.kubeadm), target.kubeadm.kubeconfigRef)
+      + variables.migrations.map(spec, has(spec.source.tlsRef), spec.source.tlsRef)
+      + variables.migrations.map(spec, has(spec.source.passwordRef), spec.source.passwordRef)
+      + variables.migrations.map(spec, has(spec.kubeadm), spec.kubeadm.kubeconfigRef))
       .map(reference, string(reference.name))
       + (variables.usesCluster ? [string(variables.clientSecret)] : [])
   - name: issuers

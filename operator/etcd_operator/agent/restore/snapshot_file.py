@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.restore.space import check_quota, check_volume_space, required_bytes
+from etcd_operator.agent.restore.space import check_quota, check_volume_space
 from etcd_operator.agent.store.backends import Readable
 from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.core.helper.protocol import ErrorCode, ImportOptions
@@ -20,6 +20,7 @@ from etcd_operator.core.snapshot.bbolt import HEADER_BYTES, parse_header
 from etcd_operator.core.snapshot.database import read_contents, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.formats import detect_format, unpack_database
+from etcd_operator.core.snapshot.space import required_bytes
 
 _OPT_IN = " To accept the copy, set snapshot.path and snapshot.allowMissingChecksum: true in the location."
 

@@ -8,16 +8,9 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.database import Contents
+from etcd_operator.core.snapshot.space import required_bytes
 
-#: Free space required beyond the snapshot and the restored database. etcd preallocates two 64 MB WAL files at startup,
-#: and the running member must not run out of space.
-RESERVE_BYTES = 256 * 1024 * 1024
 _MIB = 2**20
-
-
-def required_bytes(snapshot_bytes: int) -> int:
-    """Return the free space that the snapshot and the restored database need."""
-    return 2 * snapshot_bytes + RESERVE_BYTES
 
 
 def check_volume_space(volume: Path, snapshot_bytes: int, *, downloaded_bytes: int = 0) -> None:

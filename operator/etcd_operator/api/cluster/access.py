@@ -247,5 +247,5 @@ class AccessSpec(ApiModel):
     """
     backups_to: _PEERS = ()
     """Destinations that backup and restore pods may connect to: the object store, and the service that issues its
-    credentials. If empty, all destinations are allowed.
+    credentials. The pods of an EtcdMigration need its source here. If empty, all destinations are allowed.
     """

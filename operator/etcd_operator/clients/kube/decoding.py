@@ -41,6 +41,7 @@ _FREE_FORM_FIELDS: Mapping[str, Any] = {
     "proxy": {"podTemplate": POD_TEMPLATE_LIMIT},
     "helpers": {"podTemplate": POD_TEMPLATE_LIMIT},
     "agent": {"podTemplate": POD_TEMPLATE_LIMIT},
+    "kubeadm": {"agent": {"podTemplate": POD_TEMPLATE_LIMIT}},
     "options": {"extra": EXTRA_OPTIONS_LIMIT},
     "newCluster": {"spec": NEW_CLUSTER_SPEC_LIMIT},
 }

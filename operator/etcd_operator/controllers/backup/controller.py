@@ -12,7 +12,7 @@ from etcd_operator.controllers.backup.execute import delete_job, unblock_job
 from etcd_operator.controllers.backup.finalizer import BackupFinalizer
 from etcd_operator.controllers.backup.network_policy import JobPolicies
 from etcd_operator.controllers.backup.observe import Observer
-from etcd_operator.controllers.backup.resources import build_lookup_job, build_save_job, inherited_settings_annotation
+from etcd_operator.controllers.backup.resources import build_lookup_job, build_save_job
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.controllers.backup.status import (
     BackupReport,
@@ -24,6 +24,7 @@ from etcd_operator.controllers.backup.status import (
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.helper.pod import with_pull_secrets
+from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.helper.status import has_sidecars
 from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import BACKUP_ID, INHERITED_SETTINGS, STORED_BACKUP_FINALIZER, Manifest
@@ -130,7 +131,7 @@ class EtcdBackupController(BaseController[Memory]):
             job = build_save_job(observed.backup, observed.cluster, image=observed.image)
             message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."
         await self._policies.apply(observed, job)
-        if observed.cluster and (inherited := inherited_settings_annotation(observed.cluster)):
+        if observed.cluster and (inherited := inherited_settings_annotation(observed.cluster.spec)):
             await ensure_annotation(self._kube, observed.raw, INHERITED_SETTINGS, inherited)
         try:
             await self._kube.create(with_pull_secrets(job, self._pull_secrets))

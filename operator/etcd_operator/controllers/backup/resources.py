@@ -10,7 +10,7 @@ from typing import Any
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.metadata import ExtraMetadata
-from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.backup.restore_history import former_cluster_ids
@@ -28,14 +28,13 @@ from etcd_operator.core.helper.settings import (
     CPU_LIMIT_CORES,
     apply_settings,
     helper_settings,
-    inherited_settings_problems,
     layer_settings,
+    recorded_settings,
     settings_digest,
 )
 from etcd_operator.core.kube.names import (
     CLIENT_OF,
     HELPER_FOR,
-    INHERITED_SETTINGS,
     RESTORE_SOURCE,
     SETTINGS_DIGEST,
     Manifest,
@@ -71,26 +70,8 @@ def job_name(backup: EtcdBackup, purpose: str) -> str:
 
 def job_settings(backup: EtcdBackup, cluster: EtcdCluster | None) -> HelperSpec:
     """Return the user's settings for the backup's pods: its own on top of those of the cluster."""
-    inherited = helper_settings(cluster.spec) if cluster else _recorded_settings(backup)
+    inherited = helper_settings(cluster.spec) if cluster else recorded_settings(backup.metadata.annotations)
     return layer_settings(inherited, backup.spec.helpers)
-
-
-def _recorded_settings(backup: EtcdBackup) -> HelperSpec:
-    """Return the settings of a deleted cluster. Without them, the pod is rejected at worst, and the status says why."""
-    try:
-        settings = HelperSpec.model_validate_json(backup.metadata.annotations.get(INHERITED_SETTINGS, "{}"))
-    except ValueError:
-        return HelperSpec()
-    # Users can edit the annotation, so it must not set more than a spec can.
-    return HelperSpec() if inherited_settings_problems(settings) else settings
-
-
-def inherited_settings_annotation(cluster: EtcdCluster) -> str | None:
-    """Return the value of `INHERITED_SETTINGS`, or None if the cluster has only default settings."""
-    settings = helper_settings(cluster.spec)
-    if settings == helper_settings(EtcdClusterSpec()):
-        return None
-    return settings.model_dump_json(by_alias=True, exclude_none=True)
 
 
 def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:

@@ -23,6 +23,11 @@ class Purpose(StrEnum):
     BACKUP_SAVE = "backup-save"  # The UID of the EtcdBackup.
     BACKUP_REMOVE = "backup-remove"  # The UID of the EtcdBackup.
     CLEANUP = "cleanup"  # The comma-separated data directories to delete.
+    MIGRATION_CHECK = "migration-check"  # A digest of the check's inputs.
+    MIGRATION_COPY = "migration-copy"  # The ID of the attempt.
+    MIGRATION_LEASES = "migration-leases"  # The ID of the attempt.
+    MIGRATION_LIFT = "migration-lift"  # A digest of the attempt, the source, and whether the copy pod had stopped.
+    MIGRATION_VERIFY = "migration-verify"  # The ID of the attempt.
     NODE_AGENT = "node-agent"  # The digest of the kube-apiserver settings.
     RECOVERY = "recovery"  # An identifier of the quorum recovery and its stage.
     RELAY = "relay"  # The ID of the data directory being staged.

@@ -1,13 +1,13 @@
 """Computes the user's settings for helper pods, and applies them to a pod."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.pods import HelperSpec, PodTemplate
 from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items, merge
-from etcd_operator.core.kube.names import SETTINGS_DIGEST, Manifest
+from etcd_operator.core.kube.names import INHERITED_SETTINGS, SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.pod_template import (
     container_patch,
     inherited_template,
@@ -32,6 +32,8 @@ RESERVED_VOLUMES = (
     "kubernetes",
     "peer",
     "server",
+    "source-password",
+    "source-tls",
     "store-ca",
     "store-credentials",
     "task",
@@ -75,6 +77,24 @@ def inherited_settings_problems(settings: HelperSpec) -> list[str]:
     if container_patch(template, HELPER_CONTAINER):
         spec = merge(spec, {"containers": [{"name": HELPER_CONTAINER, "resources": None}]})
     return helper_problems(HelperSpec(pod_template=template.model_copy(update={"spec": spec})), "spec.helpers")
+
+
+def recorded_settings(annotations: Mapping[str, str]) -> HelperSpec:
+    """Return the settings of a deleted cluster. Without them, the pod is rejected at worst, and the status says why."""
+    try:
+        settings = HelperSpec.model_validate_json(annotations.get(INHERITED_SETTINGS, "{}"))
+    except ValueError:
+        return HelperSpec()
+    # Users can edit the annotation, so it must not set more than a spec can.
+    return HelperSpec() if inherited_settings_problems(settings) else settings
+
+
+def inherited_settings_annotation(cluster: EtcdClusterSpec) -> str | None:
+    """Return the value of `INHERITED_SETTINGS`, or None if the cluster has only default settings."""
+    settings = helper_settings(cluster)
+    if settings == helper_settings(EtcdClusterSpec()):
+        return None
+    return settings.model_dump_json(by_alias=True, exclude_none=True)
 
 
 def cluster_helper_problems(cluster: EtcdClusterSpec) -> list[str]:

@@ -55,7 +55,7 @@ TASK_ANNOTATION = f"{GROUP}/task"
 TASK_CONTAINERS = f"{GROUP}/task-containers"
 #: On helper pods, Jobs and claim templates, which are immutable: a digest of the user's settings for them.
 SETTINGS_DIGEST = f"{GROUP}/settings-digest"
-#: On an EtcdBackup: the helper settings of its EtcdCluster as JSON, for use after the cluster is deleted.
+#: On an EtcdBackup or EtcdMigration: the helper settings of its EtcdCluster as JSON, for use after that is deleted.
 INHERITED_SETTINGS = f"{GROUP}/inherited-settings"
 #: On claims and Secrets: the keys that came from `spec.objectMetadata`, so that they can be removed again.
 EXTRA_LABELS = f"{GROUP}/extra-labels"
@@ -132,6 +132,10 @@ ACCEPTS_SEPARATOR = "_"
 CLIENT_COPIES_FINALIZER = f"{GROUP}/client-secret-copies"
 #: On helper Jobs and pods of the other kinds: the object in the same namespace that they serve, as `EtcdBackup/name`.
 HELPER_FOR = f"{GROUP}/helper-for"
+#: On the objects that an EtcdMigration creates: its UID, the only proof of ownership.
+MIGRATION_UID = f"{GROUP}/migration-uid"
+#: Blocks the deletion of an EtcdMigration until its cutover has ended.
+MIGRATION_FINALIZER = f"{GROUP}/migration"
 #: Blocks the deletion of an EtcdBackup until its stored data is deleted.
 STORED_BACKUP_FINALIZER = f"{GROUP}/stored-backup"
 #: On every applied object: a hash of its desired manifest.

@@ -96,14 +96,14 @@ def select_shard(cluster: Manifest, shards: Sequence[Shard]) -> str:
 
 
 def referenced_cluster(raw: Manifest) -> tuple[str, str]:
-    """Return the namespace and name of the EtcdCluster of a backup, schedule, restore or binding."""
+    """Return the namespace and name of the EtcdCluster of a backup, schedule, restore, migration or binding."""
     if new_cluster := (raw.get("spec") or {}).get("newCluster"):
         return raw["metadata"]["namespace"], new_cluster["name"]
     return cluster_of_binding(raw)
 
 
 def dependent_target(own_shard: str, namespace: str, cluster: ClusterSharding | None) -> str | None:
-    """Return the shard for a backup, schedule, restore or binding in `namespace`, or None while its cluster moves."""
+    """Return the shard for an object of another kind in `namespace`, or None while its cluster moves."""
     # The assignment of a binding that is not allowed must not reveal that the cluster exists.
     if cluster is None or namespace not in cluster.allowed_namespaces:
         return DEFAULT_SHARD

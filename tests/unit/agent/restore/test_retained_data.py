@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.restore import space, stage
+from etcd_operator.agent.restore import stage
 from etcd_operator.core.pki.inspection import inspect
+from etcd_operator.core.snapshot.space import RESERVE_BYTES
 
 
 def write_retained_data(volume: Path, size: int) -> None:
@@ -23,10 +24,10 @@ def set_free_bytes(monkeypatch: pytest.MonkeyPatch, free: int) -> None:
 
 def test_rollback_is_refused_without_enough_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_retained_data(tmp_path, 1000)
-    set_free_bytes(monkeypatch, space.RESERVE_BYTES + 1999)
+    set_free_bytes(monkeypatch, RESERVE_BYTES + 1999)
     with pytest.raises(AgentError, match=r"Increase spec\.storage\.size"):
         stage.prepare_copy(tmp_path, "new", "before")
-    set_free_bytes(monkeypatch, space.RESERVE_BYTES + 2000)
+    set_free_bytes(monkeypatch, RESERVE_BYTES + 2000)
     stage.prepare_copy(tmp_path, "new", "before")
     assert (tmp_path / "new.staging").is_dir()
 

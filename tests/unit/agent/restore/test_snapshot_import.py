@@ -12,10 +12,10 @@ import pytest
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.restore import stage
-from etcd_operator.agent.restore.space import RESERVE_BYTES
 from etcd_operator.api.store import SnapshotFile
 from etcd_operator.core.backup.store_access import StoreAccess, with_import
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, ErrorCode
+from etcd_operator.core.snapshot.space import RESERVE_BYTES
 from support.snapshots import ENCODINGS, database, meta_page, with_checksum
 from unit.agent.backup.test_backups import store_backup
 

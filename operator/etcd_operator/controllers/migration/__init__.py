@@ -1,0 +1,1 @@
+"""Reconciles EtcdMigrations. Helper pods, an EtcdRestore and an ApiServerBinding do the work."""

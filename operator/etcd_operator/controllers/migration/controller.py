@@ -1,0 +1,124 @@
+"""The EtcdMigration reconcile loop: observe, plan, execute, update the status."""
+
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+
+from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration, EtcdMigrationStatus
+from etcd_operator.clients.kube.errors import Forbidden, Invalid
+from etcd_operator.clients.kube.resources import PODS
+from etcd_operator.controllers.migration.execute import execute
+from etcd_operator.controllers.migration.observe import Observer
+from etcd_operator.controllers.migration.plan.rules import ACTIVE_PHASES, plan_migration
+from etcd_operator.controllers.migration.plan.steps import Patch, Plan
+from etcd_operator.controllers.migration.resources import attempt_name
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.controllers.migration.status import build_status, status_events
+from etcd_operator.core.helper.status import has_finished
+from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import sentences
+from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
+
+#: Watches report all progress of a cutover. This poll notices deadlines, and changes of the target's alarms.
+CUTOVER_POLL_SECONDS = 2.0
+#: The first poll interval before a cutover. No watch reports a change of the user's Secrets.
+PREFLIGHT_POLL_SECONDS = 10.0
+STEP_RETRY_SECONDS = 0.5
+
+
+@dataclass(kw_only=True, slots=True)
+class MigrationMemory(Memory):
+    #: See `Observation.unfinished_at`. Without it, a proof counts as old as its pod.
+    unfinished_at: dict[str, datetime] = field(default_factory=dict)
+
+
+class EtcdMigrationController(BaseController[MigrationMemory]):
+    """Moves the data of a running etcd into an EtcdCluster."""
+
+    kind = "EtcdMigration"
+    memory_type = MigrationMemory
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._context = context
+        self._observer = Observer(context)
+
+    async def finalize(self, memory: MigrationMemory, raw: Manifest) -> Result:
+        return await self.sync(memory, raw)  # The rules abort or finish a cutover before they remove the finalizer.
+
+    async def sync_cached(self, memory: MigrationMemory, raw: Manifest) -> Result | None:
+        """Skip a migration that has ended and has nothing left to clean up."""
+        migration = EtcdMigration.model_validate(raw)
+        metadata, status = migration.metadata, migration.status
+        has_ended = status.phase in ("Completed", "Aborted") and status.observed_generation == metadata.generation
+        if not has_ended or MIGRATION_FINALIZER in metadata.finalizers:
+            return None
+        if await self._cache.list(PODS, metadata.namespace, labels={MIGRATION_LABEL: metadata.name}):
+            return None
+        self._set_dependencies(memory)
+        return Result()
+
+    async def sync(self, memory: MigrationMemory, raw: Manifest) -> Result:
+        # The dependencies come first, so that a change during the reads causes another reconcile.
+        self._set_dependencies(memory, *_dependency_keys(EtcdMigration.model_validate(raw)))
+        observed = _with_pod_history(memory, await self._observer.observe(raw))
+        plan = plan_migration(observed)
+        errors = await execute(self._context, observed, plan.steps)
+        if rejected := [error for error in errors if isinstance(error, Forbidden | Invalid)]:
+            rejection = f"The API server rejected a request: {sentences(rejected[0].message)}"
+            observed = replace(observed, rejection=rejection)
+            plan = replace(plan_migration(observed), steps=())
+        elif errors:
+            # The next reconcile observes what took effect. Unlike an exception, this adds no backoff to the downtime.
+            waiting = sentences(plan.waiting, f"A request failed and is retried: {errors[0].message}")
+            plan = replace(plan, steps=(), waiting=waiting)
+        elif any(isinstance(step, Patch) and step.kind == self.kind for step in plan.steps):
+            return Result(requeue_after=0.0)  # A status write would conflict with that patch.
+        status = build_status(observed, plan)
+        await self._update_status(memory.key, observed, status)
+        return self._next_run(memory, plan, status, has_errors=bool(errors))
+
+    async def _update_status(self, key: Key, observed: Observation, status: EtcdMigrationStatus) -> None:
+        """Write the status unless the object has changed, for example because the user has just canceled."""
+        try:
+            await self._write_status(key, observed.raw, status, status_events(observed.status, status), is_cached=True)
+        except (Forbidden, Invalid) as error:
+            # Without a record, the operator can neither open the target nor lift the fence.
+            self._on_object(key, observed.raw)
+            command = observed.status.lift_fence_command
+            message = sentences(
+                f"The migration cannot continue, because the API server rejected its status: {error.message}",
+                f"The source may be fenced. To lift the fence yourself, run `{command}`" if command else "",
+            )
+            self._events.emit(observed.raw, "Warning", MigrationReason.STATUS_REJECTED, message)
+            raise
+
+    def _next_run(
+        self, memory: MigrationMemory, plan: Plan, status: EtcdMigrationStatus, *, has_errors: bool
+    ) -> Result:
+        delay = 0.0 if plan.steps else plan.requeue_after
+        if status.phase in ACTIVE_PHASES:
+            # Clients cannot write, so this must not wait behind other work.
+            if delay is None:
+                delay = STEP_RETRY_SECONDS if has_errors else CUTOVER_POLL_SECONDS
+            return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)
+        if delay is not None:
+            return Result(requeue_after=delay)
+        if not has_errors and (memory.terminating or status.phase in ("Completed", "Aborted")):
+            return Result()
+        return self._retry_blocked(memory, PREFLIGHT_POLL_SECONDS)
+
+
+def _with_pod_history(memory: MigrationMemory, observed: Observation) -> Observation:
+    known = {pod.uid: memory.unfinished_at[pod.uid] for pod in observed.pods if pod.uid in memory.unfinished_at}
+    memory.unfinished_at = known | {pod.uid: observed.at for pod in observed.pods if not has_finished(pod)}
+    return replace(observed, unfinished_at=memory.unfinished_at)
+
+
+def _dependency_keys(migration: EtcdMigration) -> list[Key]:
+    """Return the operator's resources whose changes continue the migration. Pods and claims name it themselves."""
+    metadata, attempt = migration.metadata, migration.status.attempt
+    names = {"EtcdCluster": migration.spec.cluster_ref.name, "ApiServerBinding": metadata.name}
+    if attempt:
+        names["EtcdRestore"] = attempt_name(migration, attempt)
+    return [Key(kind, metadata.namespace, name) for kind, name in names.items()]

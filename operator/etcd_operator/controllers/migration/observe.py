@@ -1,0 +1,199 @@
+"""Reads an EtcdMigration's objects and queries its target. The operator never connects to the source.
+
+All reads are live. A decision to open the target or to lift the fence must not rest on an outdated cache.
+"""
+
+import asyncio
+from collections.abc import Iterable
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.clients.kube.resources import (
+    APISERVERBINDINGS,
+    ETCDCLUSTERS,
+    ETCDMIGRATIONS,
+    ETCDRESTORES,
+    NETWORKPOLICIES,
+    PODS,
+    PVCS,
+    SECRETS,
+    Resource,
+)
+from etcd_operator.clients.kube.warning_events import list_warnings
+from etcd_operator.controllers.migration.plan.rules import ACTIVE_PHASES, CHECK_PHASES
+from etcd_operator.controllers.migration.resources import attempt_name, client_secret_name, policy_name
+from etcd_operator.controllers.migration.state import Observation, SecretSummary, TargetReport, belongs_to
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, TLSIdentity, bracket_ipv6, hex_id
+from etcd_operator.core.helper.status import has_finished, has_started
+from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, binding_namespaces, selector_labels
+from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret
+from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD
+from etcd_operator.core.problem import sentences
+from etcd_operator.runtime.controller import Context
+
+#: Short, because the members restart during a cutover, and a reconcile that waits for them delays the next step.
+TARGET_TIMEOUT_SECONDS = 1.5
+
+
+class Observer:
+    """Reads EtcdMigrations. Safe for concurrent use."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._kube = context.kube
+        self._etcd = context.etcd
+
+    async def observe(self, raw: Manifest) -> Observation:
+        """Read everything that the rules need for an EtcdMigration."""
+        migration = EtcdMigration.model_validate(raw)
+        namespace, phase = migration.metadata.namespace, migration.status.phase
+        observed = Observation(
+            migration=migration,
+            raw=raw,
+            at=self._context.clock.now(),
+            image=await self._context.agent_image.name(),
+            fresh_id=self._context.new_id(),
+        )
+        observed, secrets = await asyncio.gather(self._with_own_objects(observed), self._read_secrets(migration))
+        # The restore is read first. Once it is gone, the cluster then shows whether its request was withdrawn.
+        cluster = await self._kube.get(ETCDCLUSTERS, namespace, migration.spec.cluster_ref.name)
+        observed = replace(observed, secrets=secrets)
+        if cluster is None or KubeObject(cluster).is_terminating:
+            return observed
+        observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))
+        if phase in CHECK_PHASES:
+            observed = replace(observed, target_users=await self._find_target_users(migration, cluster))
+        is_finished = phase in ("Completed", "Aborted") or (phase == "Switching" and migration.status.opened_at)
+        return observed if is_finished else await self._with_target(observed, count_keys=phase in CHECK_PHASES)
+
+    async def _with_own_objects(self, observed: Observation) -> Observation:
+        migration = observed.migration
+        metadata, attempt = migration.metadata, migration.status.attempt
+        conflicts = []
+
+        async def get(resource: Resource, name: str | None) -> Manifest | None:
+            raw = await self._kube.get(resource, metadata.namespace, name) if name else None
+            if raw is None or _is_usable(migration, raw):
+                return raw
+            if resource is not APISERVERBINDINGS or migration.spec.kubeadm:
+                conflicts.append(f"{resource.kind} {name}")
+            return None
+
+        name = attempt_name(migration, attempt) if attempt else None
+        pods, claim, restore, binding, policy = await asyncio.gather(
+            self._list_pods(migration),
+            get(PVCS, name),
+            get(ETCDRESTORES, name),
+            get(APISERVERBINDINGS, metadata.name),
+            get(NETWORKPOLICIES, policy_name(migration)),
+        )
+        warnings = []
+        for pod in pods:
+            if not has_started(pod) and not has_finished(pod) and pod.age(observed.at) > WARNING_GRACE_PERIOD:
+                warnings += await list_warnings(self._kube, metadata.namespace, pod, None)
+        return replace(
+            observed,
+            pods=pods,
+            pod_warnings=tuple(warnings),
+            claim=Claim.optional(claim),
+            policy=KubeObject.optional(policy),
+            restore=EtcdRestore.model_validate(restore) if restore else None,
+            binding=ApiServerBinding.model_validate(binding) if binding else None,
+            name_conflicts=tuple(sorted(conflicts)),
+        )
+
+    async def _list_pods(self, migration: EtcdMigration) -> tuple[Pod, ...]:
+        metadata = migration.metadata
+        listed = await self._kube.list(PODS, metadata.namespace, labels={MIGRATION_LABEL: metadata.name})
+        pods = (Pod(raw) for raw in listed if belongs_to(migration, raw))
+        return tuple(sorted(pods, key=lambda pod: (pod.created_at, pod.name)))
+
+    async def _read_secrets(self, migration: EtcdMigration) -> dict[str, SecretSummary]:
+        source, secrets = migration.spec.source, {}
+        for reference in filter(None, (source.tls_ref, source.password_ref)):
+            if raw := await self._kube.get(SECRETS, migration.metadata.namespace, reference.name):
+                keys = frozenset(key for key, value in (raw.get("data") or {}).items() if value)
+                secrets[reference.name] = SecretSummary(keys=keys, version=raw["metadata"]["resourceVersion"])
+        return secrets
+
+    async def _find_target_users(self, migration: EtcdMigration, cluster: Manifest) -> tuple[str, ...]:
+        """Return the bindings and the other cutovers that would lose their data."""
+        namespace, name = migration.metadata.namespace, migration.spec.cluster_ref.name
+
+        def describe_other_cutover(raw: Manifest) -> str | None:
+            other = KubeObject(raw)
+            has_same_target = other.spec["clusterRef"]["name"] == name and other.uid != migration.metadata.uid
+            return f"EtcdMigration {other.name}" if has_same_target and other.phase in ACTIVE_PHASES else None
+
+        users = list(await self._kube.scan(ETCDMIGRATIONS, namespace, describe_other_cutover))
+        namespaces = binding_namespaces(cluster, self._context.settings.watch_namespaces)
+        bindings = await self._context.cache.list_bindings(namespaces, (namespace, name), refresh=True)
+        # The binding of a migration configures no API server before that migration's cutover.
+        configured = (item for item in map(KubeObject, bindings.items) if not item.spec.get("migration"))
+        users += [f"ApiServerBinding {item.namespace}/{item.name}" for item in configured]
+        users += [f"unreadable ApiServerBindings in {item}" for item in bindings.oversized | bindings.forbidden]
+        return tuple(sorted(users))
+
+    async def _with_target(self, observed: Observation, *, count_keys: bool) -> Observation:
+        """Query all members at once, and use the first answer."""
+        queries = [
+            asyncio.ensure_future(self._query(endpoint, count_keys=count_keys))
+            for endpoint in await self._member_endpoints(observed)
+        ]
+        errors = []
+        try:
+            for query in asyncio.as_completed(queries):
+                try:
+                    return replace(observed, target=await query)
+                except EtcdError as error:
+                    errors.append(error.message)
+        finally:
+            for task in queries:
+                task.cancel()
+            await asyncio.gather(*queries, return_exceptions=True)
+        cause = min(errors, default="No member is running, or the client Secret is missing")
+        return replace(observed, target_error=sentences(f"The operator cannot query it: {cause}"))
+
+    async def _member_endpoints(self, observed: Observation) -> Iterable[Endpoint]:
+        """Address the members by pod IP, because a fenced member is in no Service."""
+        namespace = observed.migration.metadata.namespace
+        listed, secret = await asyncio.gather(
+            self._kube.list(PODS, namespace, labels=selector_labels(observed.cluster_name)),
+            self._kube.get(SECRETS, namespace, client_secret_name(observed.migration)),
+        )
+        pods = Pod.by_name(listed)
+        data = Secret(secret).data if secret else {}
+        has_identity = {"ca.crt", "tls.crt", "tls.key"} <= data.keys()
+        identity = TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"]) if has_identity else None
+        endpoints = []
+        for url in map(urlsplit, observed.member_urls):
+            pod = pods.get((url.hostname or "").partition(".")[0])
+            if pod is None or not pod.ip or pod.container("etcd").running is None:
+                continue
+            address = f"{bracket_ipv6(pod.ip)}:{CLIENT_PORT}"
+            if url.scheme == "http":
+                endpoints.append(Endpoint(address=address))
+            elif identity:
+                endpoints.append(Endpoint(address=address, server_name=url.hostname, tls=identity))
+        return endpoints
+
+    async def _query(self, endpoint: Endpoint, *, count_keys: bool) -> TargetReport:
+        """Read the alarms before the keys, so that a fenced cluster cannot have gained a key since."""
+        before = await self._etcd.status(endpoint, timeout=TARGET_TIMEOUT_SECONDS)
+        alarms = await self._etcd.alarms(endpoint, timeout=TARGET_TIMEOUT_SECONDS)
+        keys = (await self._etcd.count(endpoint, timeout=TARGET_TIMEOUT_SECONDS))[0] if count_keys else None
+        after = await self._etcd.status(endpoint, timeout=TARGET_TIMEOUT_SECONDS)
+        if before.cluster_id != after.cluster_id:
+            raise EtcdError(ErrorKind.UNAVAILABLE, "the member has restarted with other data")
+        return TargetReport(endpoint=endpoint, cluster_id=hex_id(after.cluster_id), alarms=alarms, keys=keys)
+
+
+def _is_usable(migration: EtcdMigration, raw: Manifest) -> bool:
+    """Whether the migration may change an object. A binding that it has handed over serves running API servers."""
+    is_handed_over = raw["kind"] == APISERVERBINDINGS.kind and not KubeObject(raw).spec.get("migration")
+    return belongs_to(migration, raw) and (not is_handed_over or migration.status.phase in COMMITTED_PHASES)

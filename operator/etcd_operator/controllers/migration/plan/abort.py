@@ -1,0 +1,221 @@
+"""The phase Aborting, which returns the source and the target to their previous state, independently of each other."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
+from etcd_operator.api.migration import Finding
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.controllers.migration.plan.findings import find_pod_blockers
+from etcd_operator.controllers.migration.plan.helpers import (
+    active_pods,
+    delete_binding,
+    delete_pods,
+    failure_of,
+    find_start_problem,
+    start_pod,
+)
+from etcd_operator.controllers.migration.plan.steps import (
+    Create,
+    OpenTarget,
+    Patch,
+    Plan,
+    Step,
+    delete_object,
+    delete_resource,
+    enter,
+)
+from etcd_operator.controllers.migration.resources import source_connection
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.settings import settings_digest
+from etcd_operator.core.helper.status import has_finished, helper_status
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.migration.protocol import LiftTask
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+
+#: A lift is repeated at this interval while it fails, or while the copy pod could still set the fence.
+LIFT_INTERVAL = timedelta(seconds=10)
+#: An unfinished lift pod is replaced at this age, because its node may have failed.
+LIFT_TIMEOUT = timedelta(seconds=60)
+#: How long the deletion of the copy pod can be overdue before the status reports it.
+_COPY_POD_GRACE_PERIOD = timedelta(seconds=20)
+_MANUAL_LIFT_HINT = "The operator retries. To lift the fence yourself, run the command in status.liftFenceCommand."
+
+
+def plan_aborting(observed: Observation) -> Plan:
+    """Lift the source's fence, and return the target to empty and open."""
+    if observed.status.opened_at:
+        steps = (*delete_pods(observed), *_delete_restore(observed.restore))  # This withdraws a pending rollback.
+        return Plan(steps=steps) if steps else _finish(observed)
+    if observed.is_copy_open:
+        return _keep_open_target(observed)
+    source = _lift_source(observed)
+    if source and source.changes:
+        return source
+    target = _reset_target(observed)
+    cleanup = delete_binding(observed)
+    if source is None:
+        cleanup += delete_pods(observed)
+    if target is None:
+        cleanup += delete_object("PersistentVolumeClaim", observed.claim)
+    plans = [plan for plan in (source, target) if plan]
+    if not plans and not cleanup:
+        return _finish(observed)
+    problems = [plan.problem for plan in plans if plan.problem]
+    if observed.rejection and not problems:
+        problems.append(Problem(reason=MigrationReason.REQUEST_REJECTED, message=observed.rejection))
+    return Plan(
+        steps=(*(step for plan in plans for step in plan.steps), *cleanup),
+        waiting=sentences(*(plan.waiting for plan in plans)),
+        problem=next(iter(problems), None),
+    )
+
+
+def _finish(observed: Observation) -> Plan:
+    return enter("Aborted", cutover_allowed=not observed.migration.spec.cutover or None)
+
+
+def _keep_open_target(observed: Observation) -> Plan:
+    """Stop the abort. A lift would let both accept writes, and a rollback would discard those of the target."""
+    message = (
+        f"Someone opened EtcdCluster {observed.cluster_name} while the cutover was being aborted. Both it and the "
+        "source may accept writes, and the operator changes neither. Decide which one to keep, and stop the other."
+    )
+    cause = Finding(reason=MigrationReason.OPENED_BY_HAND, message=message)
+    return enter("Aborting", opened_at=observed.at, attempt=observed.attempt.model_copy(update={"abort": cause}))
+
+
+def running_copy_pod(observed: Observation) -> Pod | None:
+    """Return the copy pod if it can still fence the source. A terminating pod may be running on an unreachable node."""
+    pods = observed.pods_for(Purpose.MIGRATION_COPY, observed.attempt.id)
+    return next((pod for pod in pods if not has_finished(pod)), None)
+
+
+def _lift_source(observed: Observation) -> Plan | None:
+    """Lift the fence at once, and again after the copy pod has stopped. Return None when that is recorded."""
+    attempt, copy_pod = observed.attempt, running_copy_pod(observed)
+    if attempt.copy_started_at is None or attempt.lifted_at:
+        return None
+    inputs = {
+        "attempt": attempt.id,
+        "is_final": copy_pod is None,
+        "source": as_json(observed.migration.spec.source),
+        "settings": settings_digest(observed.builder.settings),
+    }
+    mark = digest(inputs)
+    pods = active_pods(observed, Purpose.MIGRATION_LIFT, mark)
+    if copy_pod is None and any(isinstance(helper_status(pod), Succeeded) for pod in pods):
+        return enter("Aborting", attempt=attempt.model_copy(update={"lifted_at": observed.at}))
+    steps = delete_pods(observed, keep=pods[-2:])
+    if not pods or pods[-1].age(observed.at) >= (LIFT_INTERVAL if has_finished(pods[-1]) else LIFT_TIMEOUT):
+        steps = (*_start_lift(observed, mark), *steps)
+    problem = _find_lift_problem(observed, pods) or _find_stuck_copy_pod(observed, copy_pod)
+    return Plan(steps=steps, waiting="Lifting the source's fence.", problem=problem)
+
+
+def _start_lift(observed: Observation, mark: str) -> tuple[Step, ...]:
+    # The user may have corrected the endpoints. The cluster ID keeps the pod from changing another etcd.
+    endpoints = (*observed.source.endpoints, *observed.migration.spec.source.endpoints)
+    task = LiftTask(
+        source=source_connection(observed.migration, endpoints),
+        source_cluster_id=observed.source.cluster_id,
+        fence_id=observed.fence.member_id,
+    )
+    return start_pod(observed, task, mark)
+
+
+def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None:
+    causes = [blocker.message for blocker in find_pod_blockers(observed)]
+    if pods and (problem := find_start_problem(observed, pods[-1])):
+        causes.append(problem.message)
+    finished = [pod for pod in pods if has_finished(pod)]
+    if finished and (failure := failure_of(finished[-1])):
+        causes.append(failure.message)
+    if observed.rejection and not pods:
+        causes.append(observed.rejection)
+    if not causes:
+        return None
+    message = sentences("The source may still reject writes, because its fence cannot be lifted", causes[0])
+    message = sentences(message, _MANUAL_LIFT_HINT)
+    if observed.is_terminating:
+        message += " After that, you can remove the finalizer of this EtcdMigration."
+    return Problem(reason=MigrationReason.LIFT_FAILED, message=message)
+
+
+def _find_stuck_copy_pod(observed: Observation, pod: Pod | None) -> Problem | None:
+    if pod is None or pod.deleted_at is None or observed.at - pod.deleted_at < _COPY_POD_GRACE_PERIOD:
+        return None
+    message = (
+        f"Pod {pod.name} has not stopped and could still fence the source, so the operator keeps lifting the fence. "
+        f"If node {pod.node} is shut down, delete the pod with --force."
+    )
+    return Problem(reason=MigrationReason.COPY_POD_STUCK, message=message)
+
+
+def _reset_target(observed: Observation) -> Plan | None:
+    """Withdraw or roll back the restore, and open the empty target. Return None when nothing is left to do."""
+    cluster, restore, progress = observed.cluster, observed.restore, observed.progress
+    waiting = Plan(waiting=f"Returning EtcdCluster {observed.cluster_name} to its empty state.")
+    if cluster and observed.has_loaded_copy and not observed.has_rolled_back and not _is_superseded(observed):
+        return replace(waiting, steps=_roll_back(observed), problem=_find_rollback_problem(observed))
+    if progress and observed.has_rolled_back and progress.phase in ("RollingBack", "Starting"):
+        return waiting
+    if restore:
+        # The members may switch to the copy before the request is withdrawn. The branch above then takes over.
+        return replace(waiting, steps=_delete_restore(restore))
+    if cluster is None or observed.attempt.target_cluster_id is None:
+        return None
+    request = RestoreRequest.from_annotations(cluster.metadata.annotations)
+    is_requested = request is not None and request.id == observed.request_id
+    if is_requested or (progress and progress.phase in ("Staging", "Stopping", "Starting")):
+        return waiting
+    if observed.target is None:
+        return replace(waiting, problem=_not_reset(observed, observed.target_error))
+    if not observed.is_target_fenced:
+        return None
+    if observed.target.cluster_id != observed.attempt.target_cluster_id:
+        return replace(waiting, problem=_not_reset(observed, "It is fenced and may have the copy"))
+    return replace(waiting, steps=(OpenTarget(observed.target.endpoint, observed.fence),))
+
+
+def _is_superseded(observed: Observation) -> bool:
+    """Whether the target no longer has the copy, for example because the user has restored a backup."""
+    return observed.progress is None and observed.target is not None and not observed.is_target_fenced
+
+
+def _delete_restore(restore: EtcdRestore | None) -> tuple[Step, ...]:
+    return delete_resource(restore.kind, restore.metadata) if restore else ()
+
+
+def _roll_back(observed: Observation) -> tuple[Step, ...]:
+    """Request the rollback, which removes the fence together with the copy."""
+    restore = observed.restore
+    if restore is None:
+        # The target's history has the request, so a recreated EtcdRestore is skipped. It can then be rolled back.
+        return (Create(observed.builder.restore(observed.attempt)),)
+    if restore.spec.rollback or restore.metadata.deletion_timestamp or restore.status.phase in (None, "Pending"):
+        return ()
+    return (Patch(restore.kind, restore.metadata, {"spec": {"rollback": True}}),)
+
+
+def _find_rollback_problem(observed: Observation) -> Problem | None:
+    progress = observed.progress
+    if observed.cluster and observed.cluster.spec.paused:
+        return _not_reset(observed, "It is paused")
+    if progress and (progress.reason == ROLLBACK_FAILED or (progress.phase == "RollingBack" and progress.error)):
+        return _not_reset(observed, progress.error or progress.message)
+    return None
+
+
+def _not_reset(observed: Observation, cause: str) -> Problem:
+    message = sentences(
+        f"EtcdCluster {observed.cluster_name} cannot be returned to its empty state",
+        cause,
+        "Repair it, or delete it and its PersistentVolumeClaims. Do not disarm its alarm.",
+    )
+    return Problem(reason=MigrationReason.TARGET_NOT_RESET, message=message)

@@ -1,0 +1,176 @@
+"""The blockers, warnings and downtime estimate that follow from the target and from the facts about the source."""
+
+import math
+from collections.abc import Iterator
+
+from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.units import Duration, Quantity
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.backup.restorable import version_problem
+from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.migration.protocol import SourceFacts
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.snapshot.space import required_bytes
+
+#: The part of the downtime that does not depend on the data: starting the helper pods and restarting the members.
+FIXED_DOWNTIME_SECONDS = 25.0
+API_SERVER_RESTART_SECONDS = 15.0
+#: Saving and restoring together. The backup benchmark needs about 70 s for 1.3 GB.
+COPY_BYTES_PER_SECOND = 19_000_000
+_QUOTA_WARNING_FRACTION = 0.8
+
+
+def _problem(reason: MigrationReason, *messages: str | None, transient: bool = False) -> Problem:
+    return Problem(reason=reason, message=sentences(*messages), transient=transient)
+
+
+def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
+    """Yield the problems that keep a helper pod from reaching the source."""
+    if not observed.image:
+        message = "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
+        yield _problem(MigrationReason.IMAGE_UNKNOWN, message)
+    source = observed.migration.spec.source
+    for field, reference in (("tlsRef", source.tls_ref), ("passwordRef", source.password_ref)):
+        if reference is None:
+            continue
+        subject = f"Secret {reference.name} in spec.source.{field}"
+        secret = observed.secrets.get(reference.name)
+        if secret is None:
+            yield _problem(MigrationReason.INVALID_SECRET, f"{subject} does not exist. Create it in this namespace.")
+        elif missing := sorted(_required_keys(field, secret.keys) - secret.keys):
+            yield _problem(MigrationReason.INVALID_SECRET, f"{subject} is incomplete. Add {' and '.join(missing)}.")
+
+
+def _required_keys(field: str, keys: frozenset[str]) -> set[str]:
+    if field == "passwordRef":
+        return {"username", "password"}
+    key_pair = {"tls.crt", "tls.key"}
+    return key_pair if key_pair & keys else {"ca.crt"}
+
+
+def find_target_blockers(observed: Observation) -> Iterator[Problem]:
+    """Yield the reasons why the target cannot receive any source."""
+    cluster, name = observed.cluster, observed.cluster_name
+    for conflict in observed.name_conflicts:
+        message = f"{conflict} exists and belongs to something else. Give this EtcdMigration another name."
+        yield _problem(MigrationReason.NAME_CONFLICT, message)
+    if cluster is None:
+        message = f"EtcdCluster {name} does not exist in this namespace. Create it without data."
+        yield _problem(MigrationReason.TARGET_NOT_FOUND, message)
+        return
+    if observed.target_users:
+        message = (
+            f"EtcdCluster {name} is used by {', '.join(observed.target_users[:5])}. A migration replaces all its "
+            "data. Migrate to a new EtcdCluster."
+        )
+        yield _problem(MigrationReason.TARGET_IN_USE, message)
+    if observed.target and observed.target.keys:
+        message = f"EtcdCluster {name} is not empty. A migration replaces all its data. Migrate to a new EtcdCluster."
+        yield _problem(MigrationReason.TARGET_NOT_EMPTY, message)
+    if cause := _describe_unsuitable_spec(cluster):
+        yield _problem(MigrationReason.TARGET_UNSUITABLE, f"EtcdCluster {name} {cause}")
+    elif cause := _describe_unready_target(observed, cluster):
+        yield _problem(MigrationReason.TARGET_NOT_READY, f"EtcdCluster {name} is not ready", cause, transient=True)
+
+
+def _describe_unsuitable_spec(cluster: EtcdCluster) -> str:
+    if cluster.spec.storage.medium == "Memory":
+        return "stores its data in memory, so it cannot be restored in place. Migrate to a cluster with volumes."
+    if cluster.spec.paused:
+        return "is paused. Set its spec.paused to false."
+    if cluster.spec.hibernation != "Disabled":
+        return "is set to hibernate. Set its spec.hibernation to Disabled."
+    return ""
+
+
+def _describe_unready_target(observed: Observation, cluster: EtcdCluster) -> str:
+    if RestoreRequest.from_annotations(cluster.metadata.annotations):
+        return "It is being restored."
+    # The fence of this attempt makes the cluster unready.
+    own_alarms = {observed.fence} if observed.status.phase == "Preparing" and observed.is_target_fenced else set()
+    ready = find_condition(cluster.status.conditions, "Ready")
+    is_ready = ready is not None and ready.status == "True" and ready.observed_generation == cluster.metadata.generation
+    if not is_ready and not own_alarms:
+        return ready.message if ready and ready.status != "True" else "Its spec is not applied yet."
+    if observed.target is None:
+        return observed.target_error
+    return "It has an alarm." if set(observed.target.alarms) - own_alarms else ""
+
+
+def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Problem]:
+    """Yield the reasons why the target cannot receive this source."""
+    name = cluster.metadata.name
+    version = cluster.status.version or cluster.spec.version
+    if version_problem(facts.version, version):
+        message = (
+            f"The source runs etcd {facts.version}, and EtcdCluster {name} runs {version}. The target must not "
+            "have an older minor version. Increase its spec.version."
+        )
+        yield _problem(MigrationReason.INCOMPATIBLE_VERSION, message)
+    size = Quantity.from_bytes(facts.size_bytes)
+    quota = cluster.spec.options.quota_backend_bytes
+    advice = ""
+    if facts.size_in_use_bytes < facts.size_bytes / 2:
+        advice = f"Alternatively, defragment the source, which uses {Quantity.from_bytes(facts.size_in_use_bytes)}."
+    if facts.size_bytes >= quota.bytes:
+        message = (
+            f"The source's database has {size}, and the quota of EtcdCluster {name} is {quota}. "
+            "Increase its spec.options.quotaBackendBytes."
+        )
+        yield _problem(MigrationReason.TARGET_TOO_SMALL, message, advice)
+    needed_bytes = required_bytes(facts.size_bytes)
+    if needed_bytes > cluster.spec.storage.size.bytes:
+        message = (
+            f"Restoring {size} needs about {Quantity.from_bytes(needed_bytes)} on each volume, and EtcdCluster "
+            f"{name} has {cluster.spec.storage.size}. Increase its spec.storage.size."
+        )
+        yield _problem(MigrationReason.TARGET_TOO_SMALL, message, advice)
+    if facts.auth_enabled and cluster.spec.tls.client.mode == "Disabled":
+        message = (
+            f"EtcdCluster {name} has no client TLS, and the copy keeps the source's authentication. The operator "
+            "could not log in without a certificate. Migrate to a cluster with client TLS."
+        )
+        yield _problem(MigrationReason.TARGET_UNSUITABLE, message)
+
+
+def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Problem]:
+    """Yield the risks of a cutover."""
+    spec = observed.migration.spec
+    message = (
+        "A fenced member fails /health and /readyz. A liveness probe on these paths restarts it, which can abort the "
+        "cutover. Use /livez or /health?exclude=CORRUPT, or remove the probe."
+    )
+    yield _problem(MigrationReason.HEALTH_PROBES, message)
+    clients = "any clients other than the API servers" if spec.kubeadm else "all clients"
+    message = (
+        "The fenced source still serves reads and renews leases. Its clients get stale data and believe that they hold "
+        f"their locks. After the cutover, move {clients} to the target, and then stop the source."
+    )
+    yield _problem(MigrationReason.STALE_READS, message)
+    if facts.auth_enabled and not cluster.spec.access_control.enabled:
+        message = (
+            "The target keeps the source's users, roles and authentication. A certificate from its spec.clients works "
+            "only if the source has a user with that name."
+        )
+        yield _problem(MigrationReason.AUTHENTICATION_COPIED, message)
+    quota = cluster.spec.options.quota_backend_bytes
+    if _QUOTA_WARNING_FRACTION * quota.bytes < facts.size_bytes < quota.bytes:
+        message = f"The copy almost fills the target's quota of {quota}. Increase its spec.options.quotaBackendBytes."
+        yield _problem(MigrationReason.QUOTA_ALMOST_FULL, message)
+    estimate = estimate_downtime(observed, facts)
+    if 2 * estimate.total_seconds() > spec.fence_timeout.total_seconds():
+        message = f"The cutover may be aborted before it ends. Set spec.fenceTimeout to at least twice {estimate}."
+        yield _problem(MigrationReason.FENCE_TIMEOUT_TOO_SHORT, message)
+
+
+def estimate_downtime(observed: Observation, facts: SourceFacts) -> Duration:
+    """Estimate the time without writes, rounded up to five seconds."""
+    seconds = FIXED_DOWNTIME_SECONDS + facts.size_bytes / COPY_BYTES_PER_SECOND + facts.read_seconds
+    if observed.migration.spec.kubeadm:
+        seconds += API_SERVER_RESTART_SECONDS
+    # The source's answers determine the result, and it must remain a valid duration.
+    seconds = seconds if 0 < seconds < 86_400 else 86_400
+    minutes, rest = divmod(5 * math.ceil(seconds / 5), 60)
+    return Duration(f"{minutes}m{rest}s" if minutes else f"{rest}s")

@@ -1,0 +1,110 @@
+"""Starts and deletes the helper pods, and instructs the ApiServerBinding. Several phases share these steps."""
+
+from collections.abc import Iterable
+
+from etcd_operator.api.binding import ApiServerBindingSpec, BindingMigration
+from etcd_operator.controllers.migration.plan.steps import (
+    ApplyPolicy,
+    Create,
+    Patch,
+    Step,
+    delete_object,
+    delete_resource,
+)
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.protocol import Failed
+from etcd_operator.core.helper.status import describe_start_problem, has_finished, helper_status
+from etcd_operator.core.kube.compare import digest, with_hash
+from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.names import DIGEST
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD
+from etcd_operator.core.migration.protocol import MigrationTask
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+
+
+def pod_name(observed: Observation, purpose: Purpose) -> str:
+    """Return the name for a new pod. A pod that is stuck on a failed node must not delay its replacement."""
+    # A repeated request must not start a second copy pod, because both would write the same file.
+    suffix = observed.attempt.id if purpose is Purpose.MIGRATION_COPY else observed.fresh_id
+    return f"{observed.migration.metadata.name}-{purpose.removeprefix('migration-')}-{suffix}"
+
+
+def start_pod(observed: Observation, task: MigrationTask, mark: str) -> tuple[Step, ...]:
+    """Create the pod for a task, after the NetworkPolicy that it may need."""
+    builder = observed.builder
+    create = Create(builder.pod(pod_name(observed, Purpose(task.subcommand)), task, mark))
+    policy = builder.policy()
+    if policy is None or (observed.policy and observed.policy.annotations.get(DIGEST) == digest(policy)):
+        return (create,)
+    return (ApplyPolicy(with_hash(policy)), create)
+
+
+def active_pods(observed: Observation, purpose: Purpose, mark: str) -> list[Pod]:
+    """Return the pods of one task that are not terminating, from the oldest to the newest."""
+    return [pod for pod in observed.pods_for(purpose, mark) if not pod.is_terminating]
+
+
+def delete_pods(observed: Observation, *, keep: Iterable[Pod] = ()) -> tuple[Step, ...]:
+    """Delete all helper pods except those to keep."""
+    kept_uids = {pod.uid for pod in keep}
+    return tuple(step for pod in observed.pods if pod.uid not in kept_uids for step in delete_object("Pod", pod))
+
+
+def failure_of(pod: Pod) -> Failed | None:
+    """Return the error of a pod that has ended without completing its task."""
+    status = helper_status(pod)
+    return status if isinstance(status, Failed) and has_finished(pod) else None
+
+
+def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
+    """Return why an unfinished pod makes no progress. A new pod may only be waiting for its volume."""
+    if has_finished(pod) or pod.age(observed.at) <= WARNING_GRACE_PERIOD:
+        return None
+    cause = describe_start_problem(pod, observed.pod_warnings, observed.at)
+    if not cause:
+        return None
+    hint = f"To change the pod, set spec.helpers in EtcdCluster {observed.cluster_name}."
+    return Problem(reason=MigrationReason.POD_PENDING, message=sentences(f"Pod {pod.name} is waiting", cause, hint))
+
+
+def standby_instructions(observed: Observation, source_cluster_id: str) -> BindingMigration:
+    """Return the instructions that keep the node agents of this attempt waiting, without a new probe."""
+    current = observed.binding.spec.migration if observed.binding else None
+    return BindingMigration(
+        name=observed.migration.metadata.name,
+        stage="Standby",
+        fence_id=observed.attempt.fence_id,
+        source_cluster_id=source_cluster_id,
+        probe=current.probe if current else 0,
+    )
+
+
+def instruct_binding(observed: Observation, instructions: BindingMigration) -> tuple[Step, ...]:
+    """Return the steps after which the binding has these instructions. Its verdict is outdated until there are none."""
+    binding = observed.binding
+    if binding is None:
+        return (Create(observed.builder.binding(instructions)),)
+    if binding.spec.migration == instructions or binding.metadata.deletion_timestamp:
+        return ()
+    changes = {"fenceID": None, "sourceClusterID": None, **as_json(instructions)}
+    return (Patch(binding.kind, binding.metadata, {"spec": {"migration": changes}}),)
+
+
+def is_binding_outdated(observed: Observation) -> bool:
+    """Whether `spec.kubeadm` has changed since the binding was created. Most of a binding's fields are immutable."""
+    binding = observed.binding
+    if binding is None or binding.spec.migration is None:
+        return False
+    if observed.migration.spec.kubeadm is None:
+        return True
+    desired = observed.builder.binding(binding.spec.migration)
+    return ApiServerBindingSpec.model_validate(desired["spec"]) != binding.spec
+
+
+def delete_binding(observed: Observation) -> tuple[Step, ...]:
+    """Delete the binding, unless it has become a normal one."""
+    binding = observed.binding
+    return delete_resource(binding.kind, binding.metadata) if binding and binding.spec.migration else ()

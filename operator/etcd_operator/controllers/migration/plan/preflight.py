@@ -1,0 +1,217 @@
+"""Runs the checks, before a cutover and again at its start. They change neither the source nor the control plane."""
+
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Any
+
+from etcd_operator.api.binding import BindingMigration
+from etcd_operator.api.migration import Attempt, Finding, SourceStatus
+from etcd_operator.api.units import Quantity
+from etcd_operator.controllers.migration.plan import findings
+from etcd_operator.controllers.migration.plan.helpers import (
+    active_pods,
+    delete_binding,
+    delete_pods,
+    failure_of,
+    find_start_problem,
+    instruct_binding,
+    is_binding_outdated,
+    pod_name,
+    start_pod,
+)
+from etcd_operator.controllers.migration.plan.steps import Plan, Step, enter
+from etcd_operator.controllers.migration.resources import source_connection
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.etcd.fence import fence_id
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.settings import settings_digest
+from etcd_operator.core.helper.status import has_finished, helper_status
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, SourceFacts, decode_result
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+
+#: A check reads every key name, so it is repeated rarely. A failed one is repeated after a quarter of the time for
+#: which the migration has been blocked, within these bounds.
+MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL = timedelta(seconds=30), timedelta(minutes=30)
+#: The length of an attempt's ID, which must fit into the name of an EtcdRestore.
+_ATTEMPT_ID_CHARS = 8
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Preflight:
+    """The state of the checks.
+
+    Attributes:
+        steps: Start or repeat the check of the source.
+        source, facts: The result of the last check with the current inputs, if it could read the source.
+    """
+
+    steps: tuple[Step, ...] = ()
+    blockers: tuple[Problem, ...] = ()
+    warnings: tuple[Problem, ...] = ()
+    source: SourceStatus | None = None
+    facts: SourceFacts | None = None
+
+
+def plan_preflight(observed: Observation) -> Plan:
+    """Plan the phases Checking, Blocked and ReadyForCutover."""
+    if observed.migration.spec.cutover:
+        return start_cutover(observed) if observed.status.cutover_allowed else _refuse_cutover()
+    preflight = run_checks(observed)
+    steps, waiting = check_control_plane(observed)
+    verdict = observed.binding_verdict if not steps and not waiting else None
+    if verdict and verdict.status == "False":
+        blocker = Problem(reason=verdict.reason, message=verdict.message)
+        preflight = replace(preflight, blockers=(*preflight.blockers, blocker))
+    phase = "ReadyForCutover" if preflight.source and not waiting else "Checking"
+    changes = {"phase": "Blocked" if preflight.blockers else phase, "cutover_allowed": True}
+    return Plan(changes=changes | report(observed, preflight), steps=(*steps, *preflight.steps), waiting=waiting)
+
+
+def _refuse_cutover() -> Plan:
+    """Do nothing at all. The object may have lost its status, and with it the record of a cutover (invariant 12)."""
+    message = (
+        "No cutover starts, because spec.cutover was already true when the operator first saw this object. It may be "
+        "a copy of an earlier migration. To migrate, set spec.cutover to false, and to true after the checks pass."
+    )
+    blocker = Finding(reason=MigrationReason.CUTOVER_NOT_REQUESTED, message=message)
+    return Plan(changes={"phase": "Blocked", "blockers": (blocker,)})
+
+
+def start_cutover(observed: Observation) -> Plan:
+    """Begin a new attempt. A blocker aborts it, because a cutover must not start unattended when the blocker ends."""
+    attempt_id = observed.fresh_id[-_ATTEMPT_ID_CHARS:]
+    attempt = Attempt(
+        id=attempt_id,
+        fence_id=hex_id(fence_id(f"{observed.migration.metadata.uid}/{attempt_id}")),
+        started_at=observed.at,
+    )
+    cleared = dict.fromkeys(("cutover_allowed", "fenced_at", "opened_at", "verification"))
+    return enter("Preparing", attempt=attempt, blockers=(), **cleared)
+
+
+def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:
+    """Return the steps that keep the binding in stage Check, and what its verdict waits for, or ""."""
+    binding, name = observed.binding, observed.migration.metadata.name
+    waiting = f"Waiting for ApiServerBinding {name} to check the control plane."
+    if is_binding_outdated(observed) or (binding and binding.metadata.deletion_timestamp):
+        return delete_binding(observed), f"Waiting for the previous ApiServerBinding {name} to be deleted."
+    if observed.migration.spec.kubeadm is None or observed.name_conflicts or observed.cluster is None:
+        return (), ""
+    steps = instruct_binding(observed, BindingMigration(name=name, stage="Check"))
+    return steps, waiting if steps or observed.binding_verdict is None else ""
+
+
+def report(observed: Observation, preflight: Preflight) -> dict[str, Any]:
+    """Return the status fields that show the state of the checks."""
+    return {
+        "source": preflight.source,
+        "estimated_downtime": findings.estimate_downtime(observed, preflight.facts) if preflight.facts else None,
+        "blockers": tuple(Finding(reason=item.reason, message=item.message) for item in preflight.blockers),
+        "warnings": tuple(Finding(reason=item.reason, message=item.message) for item in preflight.warnings),
+    }
+
+
+def run_checks(observed: Observation) -> Preflight:
+    """Check the source and the target. The result of the last check pod applies until its successor has finished."""
+    pod_blockers = list(findings.find_pod_blockers(observed))
+    blockers = [*pod_blockers, *findings.find_target_blockers(observed)]
+    if observed.rejection:
+        blockers.append(Problem(reason=MigrationReason.REQUEST_REJECTED, message=observed.rejection))
+    task = _check_task(observed)
+    if pod_blockers or task is None:
+        return Preflight(steps=delete_pods(observed), blockers=tuple(blockers))
+    mark = _check_mark(observed, task)
+    pods = active_pods(observed, Purpose.MIGRATION_CHECK, mark)
+    finished = [pod for pod in pods if has_finished(pod)][-1:]
+    running = [pod for pod in pods if not has_finished(pod) and pod.age(observed.at) < MAX_CHECK_INTERVAL][-1:]
+    preflight = _evaluate_check(observed, finished[0]) if finished else Preflight()
+    steps = delete_pods(observed, keep=(*finished, *running))
+    if running and (problem := find_start_problem(observed, running[0])):
+        blockers.append(replace(problem, transient=True))
+    if not running and (not finished or _is_due(observed, finished[0], preflight)):
+        own_pod = f"{observed.migration.metadata.namespace}/{pod_name(observed, Purpose.MIGRATION_CHECK)}"
+        steps += start_pod(observed, replace(task, own_pod=own_pod), mark)
+    return replace(preflight, steps=steps, blockers=(*blockers, *preflight.blockers))
+
+
+def _check_task(observed: Observation) -> CheckTask | None:
+    """Return the task, or None until the IDs that it compares are known."""
+    migration, cluster = observed.migration, observed.cluster
+    if cluster is None or cluster.status.cluster_id is None:
+        return None
+    task = CheckTask(
+        source=source_connection(migration, migration.spec.source.endpoints),
+        target_cluster_id=cluster.status.cluster_id,
+    )
+    if migration.spec.kubeadm is None:
+        return task
+    kubernetes_uid = observed.binding.status.cluster_uid if observed.binding else None
+    if kubernetes_uid is None and observed.binding_verdict is None:
+        return None
+    return replace(task, kubernetes_prefix=migration.spec.kubeadm.prefix, kubernetes_uid=kubernetes_uid or "")
+
+
+def _check_mark(observed: Observation, task: CheckTask) -> str:
+    """Identify everything that can change the result. Each attempt gets its own check."""
+    inputs = {
+        "task": repr(task),
+        "attempt": observed.status.attempt.id if observed.status.attempt else "",
+        "secrets": {name: secret.version for name, secret in observed.secrets.items()},
+        "settings": settings_digest(observed.builder.settings),
+        "policy": (observed.builder.policy() or {}).get("spec"),
+    }
+    return digest(inputs)
+
+
+def _is_due(observed: Observation, pod: Pod, preflight: Preflight) -> bool:
+    if observed.status.phase == "Preparing":
+        return False
+    interval = MAX_CHECK_INTERVAL
+    if preflight.blockers:
+        passed = find_condition(observed.status.conditions, "PreflightPassed")
+        blocked_for = observed.at - passed.last_transition_time if passed and passed.status == "False" else timedelta()
+        interval = min(max(blocked_for / 4, MIN_CHECK_INTERVAL), MAX_CHECK_INTERVAL)
+    return pod.age(observed.at) >= interval
+
+
+def _evaluate_check(observed: Observation, pod: Pod) -> Preflight:
+    status = helper_status(pod)
+    result = decode_result(CheckResult, status.result) if isinstance(status, Succeeded) else None
+    if result is None or not (result.facts or result.blockers):
+        failure = failure_of(pod)
+        message = sentences("The check of the source failed", failure.message if failure else "It reported no result")
+        return Preflight(blockers=(Problem(reason=MigrationReason.CHECK_FAILED, message=message),))
+    cluster, facts = observed.cluster, result.facts
+    assert cluster is not None
+    blockers = []
+    for item in result.blockers:
+        is_limited = item.reason == CheckReason.SOURCE_UNREACHABLE and cluster.spec.access.backups_to
+        hint = f"spec.access.backupsTo of EtcdCluster {observed.cluster_name} must include the source."
+        blockers.append(Problem(reason=item.reason, message=sentences(item.message, hint if is_limited else "")))
+    warnings = [Problem(reason=item.reason, message=item.message) for item in result.warnings]
+    if facts is None:
+        return Preflight(blockers=tuple(blockers), warnings=tuple(warnings))
+    source = SourceStatus(
+        cluster_id=facts.cluster_id,
+        version=facts.version,
+        members=facts.members,
+        size=Quantity.from_bytes(facts.size_bytes),
+        keys=facts.keys,
+        revision=facts.revision,
+        leases=facts.leases,
+        auth_enabled=facts.auth_enabled,
+        endpoints=facts.endpoints,
+        checked_at=pod.created_at,
+    )
+    return Preflight(
+        blockers=(*blockers, *findings.find_fit_blockers(cluster, facts)),
+        warnings=(*warnings, *findings.find_warnings(observed, cluster, facts)),
+        source=source,
+        facts=facts,
+    )

@@ -1,0 +1,96 @@
+"""The phase Preparing, which does everything that is possible while the source still accepts writes."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from etcd_operator.controllers.migration.plan.helpers import instruct_binding, standby_instructions
+from etcd_operator.controllers.migration.plan.preflight import Preflight, check_control_plane, report, run_checks
+from etcd_operator.controllers.migration.plan.steps import Create, FenceTarget, Patch, Plan, abort, enter
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.helper.settings import inherited_settings_annotation
+from etcd_operator.core.kube.names import INHERITED_SETTINGS
+from etcd_operator.core.migration.reasons import MigrationReason
+
+#: Also limits the age of the check on which the source is fenced.
+PREPARE_TIMEOUT = timedelta(minutes=10)
+
+
+def plan_preparing(observed: Observation) -> Plan:
+    """Check again, start the node agents, create the claim, and fence the target."""
+    preflight = run_checks(observed)
+    plan = _find_blocker(observed, preflight) or _prepare(observed, preflight)
+    if observed.at >= observed.attempt.started_at + PREPARE_TIMEOUT and plan.changes.get("phase") != "Aborting":
+        message = f"The preparation did not finish within {PREPARE_TIMEOUT.seconds // 60} minutes."
+        plan = abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.waiting)
+    changes = report(observed, preflight)
+    if preflight.source is None and not plan.changes:
+        # Keep the source that the user has reviewed, to compare it with the new result.
+        changes = {"blockers": changes["blockers"]}
+    return replace(plan, changes=changes | dict(plan.changes))
+
+
+def _find_blocker(observed: Observation, preflight: Preflight) -> Plan | None:
+    if blocker := next((item for item in preflight.blockers if not item.transient), None):
+        return abort(observed, blocker.reason, blocker.message)
+    reviewed, current = observed.status.source, preflight.source
+    if reviewed and current and reviewed.cluster_id != current.cluster_id:
+        message = (
+            f"The endpoints now belong to etcd cluster {current.cluster_id} instead of {reviewed.cluster_id}. "
+            "Confirm that it is the right source."
+        )
+        return abort(observed, MigrationReason.SOURCE_REPLACED, message)
+    verdict = observed.binding_verdict
+    if verdict and verdict.status == "False" and observed.binding and not observed.binding.metadata.deletion_timestamp:
+        return abort(observed, verdict.reason, verdict.message)
+    return None
+
+
+def _prepare(observed: Observation, preflight: Preflight) -> Plan:
+    waiting = preflight.blockers[0].message if preflight.blockers else ""
+    if preflight.source is None or preflight.facts is None:
+        steps, binding_waiting = check_control_plane(observed)
+        waiting = waiting or binding_waiting or "Checking the source again."
+        return Plan(steps=(*steps, *preflight.steps), waiting=waiting)
+    if waiting:
+        return Plan(waiting=waiting)
+    if observed.claim is None:
+        return Plan(steps=(Create(observed.builder.claim(observed.attempt, preflight.facts.size_bytes)),))
+    plan = _record_settings(observed) or _start_node_agents(observed, preflight.source.cluster_id)
+    return plan or _fence_target(observed)
+
+
+def _record_settings(observed: Observation) -> Plan | None:
+    """Store the helper settings, which the pod that lifts the fence needs even if the target is deleted."""
+    assert observed.cluster is not None
+    migration, settings = observed.migration, inherited_settings_annotation(observed.cluster.spec)
+    if migration.metadata.annotations.get(INHERITED_SETTINGS) == settings:
+        return None
+    changes = {"metadata": {"annotations": {INHERITED_SETTINGS: settings}}}
+    return Plan(steps=(Patch(migration.kind, migration.metadata, changes),))
+
+
+def _start_node_agents(observed: Observation, source_cluster_id: str) -> Plan | None:
+    """Wait until an agent runs on every node. A fenced control plane cannot start pods."""
+    if observed.migration.spec.kubeadm is None:
+        return None
+    steps = instruct_binding(observed, standby_instructions(observed, source_cluster_id))
+    is_deleted = observed.binding is not None and observed.binding.metadata.deletion_timestamp is not None
+    if steps or is_deleted or observed.binding_verdict is None:
+        return Plan(steps=steps, waiting="Waiting for an agent to start on every control plane node.")
+    return None
+
+
+def _fence_target(observed: Observation) -> Plan:
+    """Fence the target, and continue if it is still empty behind the fence."""
+    assert observed.cluster is not None
+    assert observed.target is not None
+    attempt = observed.attempt
+    identity = {"target_uid": observed.cluster.metadata.uid, "target_cluster_id": observed.target.cluster_id}
+    if attempt.target_cluster_id is None:
+        # An abort must be able to tell the empty cluster from any other before it disarms the fence.
+        return enter("Preparing", attempt=attempt.model_copy(update=identity))
+    if attempt != attempt.model_copy(update=identity):
+        return abort(observed, MigrationReason.TARGET_CHANGED, f"EtcdCluster {observed.cluster_name} was replaced.")
+    if not observed.is_target_fenced:
+        return Plan(steps=(FenceTarget(observed.target.endpoint, observed.fence),), waiting="Fencing the target.")
+    return enter("Copying", attempt=attempt.model_copy(update={"copy_started_at": observed.at}))

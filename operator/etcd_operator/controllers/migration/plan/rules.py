@@ -1,0 +1,120 @@
+"""The state machine of an EtcdMigration.
+
+Each phase is recorded before its work starts, with the resource version as a precondition. Opening the target needs the
+record Switching, and lifting the source's fence needs the record Aborting, so only one of them can happen.
+"""
+
+from dataclasses import replace
+
+from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
+from etcd_operator.controllers.migration.plan.abort import plan_aborting, running_copy_pod
+from etcd_operator.controllers.migration.plan.cutover import plan_fenced_phase
+from etcd_operator.controllers.migration.plan.helpers import delete_binding, delete_pods
+from etcd_operator.controllers.migration.plan.preflight import plan_preflight, start_cutover
+from etcd_operator.controllers.migration.plan.prepare import plan_preparing
+from etcd_operator.controllers.migration.plan.steps import Patch, Plan, Step, abort, delete_object, enter
+from etcd_operator.controllers.migration.plan.switch import plan_completed, plan_switching
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.kube.names import MIGRATION_FINALIZER
+from etcd_operator.core.migration.reasons import MigrationReason
+
+#: The phases in which the checks run. None is that of a new object.
+CHECK_PHASES = (None, "Checking", "Blocked", "ReadyForCutover", "Preparing")
+#: The phases in which the source or the target may be fenced, and the operator has work to do.
+ACTIVE_PHASES = (*CANCELABLE_PHASES, "Switching", "Aborting")
+
+
+def plan_migration(observed: Observation) -> Plan:
+    """Return the next phase, or the next steps of the current one."""
+    phase = observed.status.phase
+    if observed.is_terminating and not _delays_deletion(observed):
+        return _finalize(observed)
+    if phase in CANCELABLE_PHASES and (plan := _stop_cutover(observed)):
+        return plan
+    finalizer = _update_finalizer(observed)
+    if finalizer and phase in CHECK_PHASES:
+        return Plan(steps=finalizer)  # It must exist before there is anything to clean up.
+    plan = _plan_phase(observed)
+    return replace(plan, steps=(*plan.steps, *finalizer))
+
+
+def _plan_phase(observed: Observation) -> Plan:
+    match observed.status.phase:
+        case "Preparing":
+            return plan_preparing(observed)
+        case "Copying" | "Restoring" | "Verifying":
+            return plan_fenced_phase(observed)
+        case "Switching":
+            return plan_switching(observed)
+        case "Completed":
+            return plan_completed(observed)
+        case "Aborting" | "Aborted" if observed.attempt.lifted_at and running_copy_pod(observed):
+            # A request to create the pod took effect late.
+            return enter("Aborting", attempt=observed.attempt.model_copy(update={"lifted_at": None}))
+        case "Aborting":
+            return plan_aborting(observed)
+        case "Aborted":
+            return _plan_aborted(observed)
+        case _:
+            return plan_preflight(observed)
+
+
+def _stop_cutover(observed: Observation) -> Plan | None:
+    """Follow the user, who can cancel the cutover, or take the decision away by opening the target."""
+    if observed.is_copy_open:
+        return enter("Switching", opened_at=observed.at)
+    if observed.is_terminating:
+        return abort(observed, MigrationReason.CANCELED, "The EtcdMigration was deleted.")
+    if not observed.migration.spec.cutover:
+        return abort(observed, MigrationReason.CANCELED, "spec.cutover was set to false.")
+    return None
+
+
+def _plan_aborted(observed: Observation) -> Plan:
+    """Keep showing the outcome until the spec changes."""
+    migration = observed.migration
+    if migration.spec.cutover:
+        return start_cutover(observed) if observed.status.cutover_allowed else Plan()
+    if observed.status.observed_generation != migration.metadata.generation:
+        return enter("Checking", cutover_allowed=True, source=None, blockers=(), fenced_at=None, verification=None)
+    return Plan()
+
+
+def _needs_finalizer(observed: Observation) -> bool:
+    """Whether a deletion needs the operator: to end a cutover, or to delete a binding, which has no owner."""
+    phase = observed.status.phase
+    if phase in ("Completed", "Aborted"):
+        return False
+    return phase in ACTIVE_PHASES or observed.binding is not None or observed.migration.spec.kubeadm is not None
+
+
+def _update_finalizer(observed: Observation) -> tuple[Step, ...]:
+    """Add or remove the finalizer. After a rejection, the phase reports it or aborts."""
+    if observed.is_terminating or observed.rejection:
+        return ()
+    return _set_finalizer(observed.migration, wanted=_needs_finalizer(observed))
+
+
+def _set_finalizer(migration: EtcdMigration, *, wanted: bool) -> tuple[Step, ...]:
+    if wanted == (MIGRATION_FINALIZER in migration.metadata.finalizers):
+        return ()
+    finalizers = [name for name in migration.metadata.finalizers if name != MIGRATION_FINALIZER]
+    if wanted:
+        finalizers.append(MIGRATION_FINALIZER)
+    changes = {"metadata": {"resourceVersion": migration.metadata.resource_version, "finalizers": finalizers}}
+    return (Patch(migration.kind, migration.metadata, changes),)
+
+
+def _delays_deletion(observed: Observation) -> bool:
+    """Whether a cutover must end first. After the commit, it cannot if the objects that it needs are deleted too."""
+    if observed.status.phase != "Switching":
+        return observed.status.phase in ACTIVE_PHASES
+    return observed.binding is not None if observed.status.opened_at else observed.cluster is not None
+
+
+def _finalize(observed: Observation) -> Plan:
+    """Delete the objects that may have no owner, then remove the finalizer."""
+    steps = (*delete_pods(observed), *delete_object("NetworkPolicy", observed.policy))
+    if observed.status.phase != "Switching":
+        steps += delete_binding(observed)
+    return Plan(steps=steps or _set_finalizer(observed.migration, wanted=False))

@@ -1,0 +1,75 @@
+"""The phases Switching and Completed. The source's fence is lifted only if the target provably never opened."""
+
+from etcd_operator.controllers.migration.plan.cutover import describe_restore_failure
+from etcd_operator.controllers.migration.plan.helpers import delete_pods, instruct_binding, standby_instructions
+from etcd_operator.controllers.migration.plan.steps import OpenTarget, Patch, Plan, abort, enter
+from etcd_operator.controllers.migration.plan.verify import compare, lease_pods
+from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.helper.status import has_finished
+from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+
+_MANUAL_LIFT_HINT = (
+    "It may have accepted writes, so the source stays fenced. If you are sure that no client has used the target, run "
+    "`etcdctl alarm disarm` on the source."
+)
+
+
+def plan_switching(observed: Observation) -> Plan:
+    """Open the target, then wait for the API servers."""
+    if observed.status.opened_at:
+        return _hand_over_binding(observed) or enter("Completed")
+    if observed.is_copy_open:
+        return enter("Switching", opened_at=observed.at)
+    subject = f"EtcdCluster {observed.cluster_name}"
+    if observed.cluster is None:
+        return _blocked(f"{subject} was deleted", _MANUAL_LIFT_HINT)
+    if observed.target is None:
+        return _blocked(f"{subject} does not respond", observed.target_error)
+    if not observed.is_target_fenced:
+        return _blocked(f"{subject} no longer has the verified copy", _MANUAL_LIFT_HINT)
+    if cause := describe_restore_failure(observed):
+        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
+    comparison = compare(observed, needs_proof=True)
+    if comparison.failure:
+        return abort(observed, comparison.failure.reason, comparison.failure.message)
+    proof = comparison.proof
+    if proof is None or proof.cluster_id != observed.target.cluster_id:
+        waiting = "Verifying again, because the last result is too old."
+        return Plan(steps=comparison.steps, waiting=waiting, problem=comparison.repeated_error or comparison.problem)
+    if proof.cluster_id != observed.copy_cluster_id:
+        return enter("Switching", verification=proof)  # A quorum recovery has changed the ID.
+    return Plan(steps=(OpenTarget(observed.target.endpoint, observed.fence),))
+
+
+def _blocked(*messages: str) -> Plan:
+    return Plan(problem=Problem(reason=MigrationReason.OPEN_BLOCKED, message=sentences(*messages)))
+
+
+def _hand_over_binding(observed: Observation) -> Plan | None:
+    """Turn the binding into a normal one after its API servers have switched. Return None once it is Bound."""
+    binding, name = observed.binding, observed.migration.metadata.name
+    if observed.migration.spec.kubeadm is None:
+        return None
+    if observed.name_conflicts:
+        message = f"{observed.name_conflicts[0]} belongs to something else. Check that the API servers use the target."
+        return Plan(problem=Problem(reason=MigrationReason.NAME_CONFLICT, message=message))
+    if binding is None:
+        return Plan(steps=instruct_binding(observed, standby_instructions(observed, observed.source.cluster_id)))
+    status = binding.status
+    is_current = status.observed_generation == binding.metadata.generation
+    if binding.spec.migration and status.migration and status.migration.switched:
+        return Plan(steps=(Patch(binding.kind, binding.metadata, {"spec": {"migration": None}}),))
+    if binding.spec.migration is None and is_current and status.phase == "Bound":
+        return None
+    degraded = find_condition(status.conditions, "Degraded")
+    if degraded and degraded.status == "True":
+        message = f"ApiServerBinding {name} needs attention: {degraded.message}"
+        return Plan(problem=Problem(reason=MigrationReason.CONTROL_PLANE_NOT_READY, message=message))
+    return Plan(waiting=sentences(f"Waiting for ApiServerBinding {name}", status.message))
+
+
+def plan_completed(observed: Observation) -> Plan:
+    """Delete the pods. The lease pod ends by itself when the clients have moved."""
+    return Plan(steps=delete_pods(observed, keep=(pod for pod in lease_pods(observed) if not has_finished(pod))))

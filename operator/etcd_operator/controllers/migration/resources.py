@@ -1,0 +1,208 @@
+"""Builds the helper pods, the claim, the NetworkPolicy, the EtcdRestore and the ApiServerBinding of a migration."""
+
+import math
+from dataclasses import dataclass
+
+from etcd_operator.api.base import API_VERSION, LocalObjectReference
+from etcd_operator.api.binding import BindingMigration, KubeadmTarget
+from etcd_operator.api.cluster.access import AccessSpec
+from etcd_operator.api.cluster.metadata import ExtraMetadata
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.restore import EtcdRestoreSpec, RestoreFrom
+from etcd_operator.api.store import BackupLocation, Store, VolumeStore
+from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
+from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
+from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings, recorded_settings
+from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.names import (
+    CLIENT_OF,
+    CLIENT_PORT,
+    HELPER_FOR,
+    MANAGED_BY_LABEL,
+    MANAGER,
+    MIGRATION_UID,
+    Manifest,
+    Names,
+    selector_labels,
+)
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
+from etcd_operator.core.kube.pod_security import restricted_pod
+from etcd_operator.core.migration.protocol import (
+    MIGRATION_TASK_VARIABLE,
+    SOURCE_PASSWORD_PATH,
+    SOURCE_TLS_PATH,
+    TARGET_TLS_PATH,
+    Connection,
+    CopyTask,
+    LeasesTask,
+    MigrationTask,
+    VerifyTask,
+    encode_task,
+)
+
+CONTAINER = "migration"
+#: The claim has this multiple of the database size, because the source can grow until it is fenced.
+_CLAIM_SIZE_FACTOR = 1.5
+_GIB = 2**30
+
+
+def attempt_name(migration: EtcdMigration, attempt: Attempt) -> str:
+    """Return the name of an attempt's claim, stored backup and EtcdRestore."""
+    return f"{migration.metadata.name}-{attempt.id}"
+
+
+def policy_name(migration: EtcdMigration) -> str:
+    return f"{migration.metadata.name}-migration-{migration.metadata.uid[:8]}"
+
+
+def client_secret_name(migration: EtcdMigration) -> str:
+    """Return the name of the Secret with the target's `root` certificate."""
+    return Names(name=migration.spec.cluster_ref.name, namespace=migration.metadata.namespace, domain="").client_access
+
+
+def source_connection(migration: EtcdMigration, endpoints: tuple[str, ...]) -> Connection:
+    source = migration.spec.source
+    return Connection(
+        endpoints=tuple(dict.fromkeys(url.removesuffix("/") for url in endpoints)),
+        tls_folder=SOURCE_TLS_PATH if source.tls_ref else "",
+        password_folder=SOURCE_PASSWORD_PATH if source.password_ref else "",
+    )
+
+
+def target_connection(member_urls: tuple[str, ...]) -> Connection:
+    uses_tls = any(url.startswith("https://") for url in member_urls)
+    return Connection(endpoints=member_urls, tls_folder=TARGET_TLS_PATH if uses_tls else "")
+
+
+def restore_spec(migration: EtcdMigration, attempt: Attempt) -> EtcdRestoreSpec:
+    """Return the spec of the EtcdRestore that loads an attempt's snapshot."""
+    name = attempt_name(migration, attempt)
+    return EtcdRestoreSpec(
+        cluster_ref=LocalObjectReference(name=migration.spec.cluster_ref.name),
+        from_=RestoreFrom(location=BackupLocation(store=_store(name), name=name)),
+        safety_snapshot=False,
+        for_migration=True,
+    )
+
+
+def _store(claim_name: str) -> Store:
+    return Store(volume=VolumeStore(claim_name=claim_name))
+
+
+@dataclass(frozen=True, slots=True)
+class Builder:
+    """Builds the objects of one migration. `cluster` is None if the target does not exist."""
+
+    migration: EtcdMigration
+    cluster: EtcdCluster | None
+    image: str
+
+    @property
+    def settings(self) -> HelperSpec:
+        """The user's settings for the pods. The source's fence must be lifted even after the target was deleted."""
+        if self.cluster is None:
+            return recorded_settings(self.migration.metadata.annotations)
+        return helper_settings(self.cluster.spec)
+
+    def pod(self, name: str, task: MigrationTask, mark: str) -> Manifest:
+        """Build the pod for a task. `mark` lets the controller recognize it."""
+        mounts, volumes = self._secret_volumes(task)
+        env = [{"name": MIGRATION_TASK_VARIABLE, "value": encode_task(task)}]
+        if isinstance(task, CopyTask):
+            access = store_access(_store(task.backup_name), task.backup_name)
+            env += access.env
+            mounts += access.mounts
+            volumes += access.volumes
+        # Clients wait for these pods, so they request more CPU than a backup does.
+        requests = {"cpu": "100m", "memory": "96Mi"}
+        resources = {"requests": requests, "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"}}
+        container = agent_container(
+            CONTAINER, self.image, [task.subcommand], env=env, resources=resources, volumeMounts=mounts
+        )
+        spec = {
+            "restartPolicy": "OnFailure" if isinstance(task, LeasesTask) else "Never",
+            # After an abort, the final lift waits until the copy pod has stopped.
+            "terminationGracePeriodSeconds": 1,
+            "securityContext": restricted_pod(AGENT_USER),
+            "volumes": volumes,
+        }
+        metadata = self._metadata(name, "Pod")
+        metadata["labels"][CLIENT_OF] = self.migration.spec.cluster_ref.name
+        pod = helper_pod(Purpose(task.subcommand), mark, metadata=metadata, spec=spec, containers=[container])
+        return apply_settings(pod, self.settings)
+
+    def _secret_volumes(self, task: MigrationTask) -> tuple[list[Manifest], list[Manifest]]:
+        source = self.migration.spec.source
+        files = []
+        if source.tls_ref:
+            files.append(secret_files("source-tls", SOURCE_TLS_PATH, source.tls_ref.name))
+        if source.password_ref:
+            files.append(secret_files("source-password", SOURCE_PASSWORD_PATH, source.password_ref.name))
+        if isinstance(task, VerifyTask | LeasesTask) and task.target.tls_folder:
+            files.append(secret_files("etcd-client", TARGET_TLS_PATH, client_secret_name(self.migration)))
+        return [mount for (mount,), _ in files], [volume for _, (volume,) in files]
+
+    def claim(self, attempt: Attempt, database_bytes: int) -> Manifest:
+        """Build the claim for the snapshot."""
+        size_gib = max(1, math.ceil(_CLAIM_SIZE_FACTOR * database_bytes / _GIB))
+        spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": f"{size_gib}Gi"}}}
+        if self.cluster and self.cluster.spec.storage.storage_class_name:
+            spec["storageClassName"] = self.cluster.spec.storage.storage_class_name
+        return self._manifest("v1", "PersistentVolumeClaim", attempt_name(self.migration, attempt), spec)
+
+    def policy(self) -> Manifest | None:
+        """Build the pods' NetworkPolicy, or return None if the target disables NetworkPolicies.
+
+        The source is an address that the user chose, like a backup store, so the same limit applies to it.
+        """
+        access = self.cluster.spec.access if self.cluster else AccessSpec()
+        if access.network_policy == "Disabled":
+            return None
+        members = pods(selector_labels(self.migration.spec.cluster_ref.name))
+        egress = [allow_to(members, CLIENT_PORT), *allow_dns(), allow_object_store(access)]
+        selector = {"matchLabels": {MIGRATION_LABEL: self.migration.metadata.name, MANAGED_BY_LABEL: MANAGER}}
+        spec = policy_spec(selector, ingress=[], egress=egress)
+        return self._manifest("networking.k8s.io/v1", "NetworkPolicy", policy_name(self.migration), spec)
+
+    def restore(self, attempt: Attempt) -> Manifest:
+        spec = as_json(restore_spec(self.migration, attempt))
+        return self._manifest(API_VERSION, "EtcdRestore", attempt_name(self.migration, attempt), spec)
+
+    def binding(self, instructions: BindingMigration) -> Manifest:
+        """Build the ApiServerBinding. It has no owner, because the API servers need it after the migration."""
+        kubeadm = self.migration.spec.kubeadm
+        assert kubeadm is not None
+        target = kubeadm.model_dump(by_alias=True, mode="json", include=set(KubeadmTarget.model_fields))
+        spec = {
+            "clusterRef": {"name": self.migration.spec.cluster_ref.name},
+            "endpoints": kubeadm.endpoints,
+            "prefix": kubeadm.prefix,
+            "target": {"kubeadm": target},
+            "migration": as_json(instructions),
+        }
+        if kubeadm.agent:
+            spec["agent"] = as_json(kubeadm.agent)
+        binding = self._manifest(API_VERSION, "ApiServerBinding", self.migration.metadata.name, spec)
+        binding["metadata"].pop("ownerReferences", None)
+        return binding
+
+    def _manifest(self, api_version: str, kind: str, name: str, spec: Manifest) -> Manifest:
+        return {"apiVersion": api_version, "kind": kind, "metadata": self._metadata(name, kind), "spec": spec}
+
+    def _metadata(self, name: str, kind: str) -> Manifest:
+        owner = self.migration.metadata
+        extra = self.cluster.spec.object_metadata.of_kind(kind) if self.cluster and kind != "Pod" else ExtraMetadata()
+        annotations = {HELPER_FOR: f"{self.migration.kind}/{owner.name}", MIGRATION_UID: owner.uid}
+        metadata: Manifest = {
+            "name": name,
+            "namespace": owner.namespace,
+            "labels": {**extra.labels, MIGRATION_LABEL: owner.name, MANAGED_BY_LABEL: MANAGER},
+            "annotations": {**extra.annotations, **annotations},
+        }
+        # During a foreground deletion, the garbage collector would delete the pod that lifts the fence.
+        if owner.deletion_timestamp is None:
+            reference = {"apiVersion": API_VERSION, "kind": self.migration.kind, "name": owner.name, "uid": owner.uid}
+            metadata["ownerReferences"] = [{**reference, "controller": True}]
+        return metadata

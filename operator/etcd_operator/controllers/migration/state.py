@@ -1,0 +1,189 @@
+"""The observed state of an EtcdMigration, which is the only input to its rules and status."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from etcd_operator.api.base import Condition, ObjectMeta
+from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreProgress
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import Attempt, EtcdMigration, EtcdMigrationStatus, SourceStatus
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.controllers.migration.resources import Builder, attempt_name, restore_spec
+from etcd_operator.core.backup.restore_history import request_key
+from etcd_operator.core.etcd.fence import fence_alarm
+from etcd_operator.core.etcd.model import Alarm, Endpoint
+from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.names import MIGRATION_UID, Manifest
+from etcd_operator.core.kube.views import Claim, KubeObject, Pod
+from etcd_operator.core.kube.warning_events import WarningEvent
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TargetReport:
+    """The answer of one member of the target. A quorum has confirmed the alarms.
+
+    Attributes:
+        cluster_id: In hexadecimal. A restore changes it, so it tells the empty cluster from the copy.
+        keys: None from the phase Copying on.
+    """
+
+    endpoint: Endpoint
+    cluster_id: str
+    alarms: tuple[Alarm, ...] = ()
+    keys: int | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SecretSummary:
+    """The keys and the resource version of a Secret."""
+
+    keys: frozenset[str]
+    version: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Observation:
+    """The objects that one reconcile read. The target was queried after all of them."""
+
+    migration: EtcdMigration
+    raw: Manifest
+    at: datetime
+    #: Image for the helper pods. Empty if unknown.
+    image: str = ""
+    #: A random value for the ID of a new attempt or the name of a new pod.
+    fresh_id: str = ""
+    #: None if the target does not exist or is being deleted.
+    cluster: EtcdCluster | None = None
+    #: None if no member answered. `target_error` then gives the cause.
+    target: TargetReport | None = None
+    target_error: str = ""
+    #: The Secrets in `spec.source` that exist, by name.
+    secrets: Mapping[str, SecretSummary] = field(default_factory=dict)
+    #: This migration's pods, from the oldest to the newest.
+    pods: tuple[Pod, ...] = ()
+    #: By pod UID, when the operator last saw the pod unfinished.
+    unfinished_at: Mapping[str, datetime] = field(default_factory=dict)
+    #: The Warning events of the pods that have not started.
+    pod_warnings: tuple[WarningEvent, ...] = ()
+    claim: Claim | None = None
+    policy: KubeObject | None = None
+    restore: EtcdRestore | None = None
+    binding: ApiServerBinding | None = None
+    #: The objects of others that have a name which this migration needs, as "KIND NAME".
+    name_conflicts: tuple[str, ...] = ()
+    #: Until the phase Copying: the other objects that use the target, as "KIND NAME".
+    target_users: tuple[str, ...] = ()
+    #: Why the API server rejected a step of this reconcile, or "".
+    rejection: str = ""
+
+    @property
+    def status(self) -> EtcdMigrationStatus:
+        return self.migration.status
+
+    @property
+    def builder(self) -> Builder:
+        return Builder(self.migration, self.cluster, self.image)
+
+    @property
+    def cluster_name(self) -> str:
+        return self.migration.spec.cluster_ref.name
+
+    @property
+    def member_urls(self) -> tuple[str, ...]:
+        endpoints = self.cluster.status.endpoints if self.cluster else None
+        return endpoints.members if endpoints else ()
+
+    @property
+    def is_terminating(self) -> bool:
+        return self.migration.metadata.deletion_timestamp is not None
+
+    def pods_for(self, purpose: Purpose, mark: str) -> list[Pod]:
+        """Return the pods of one task, including terminating ones, from the oldest to the newest."""
+        return [pod for pod in self.pods if task_of(pod, purpose) == mark]
+
+    @property
+    def binding_verdict(self) -> Condition | None:
+        """The binding's ReadyForCutover condition if it is True or False for the current spec, otherwise None."""
+        if self.binding is None:
+            return None
+        verdict = find_condition(self.binding.status.conditions, "ReadyForCutover")
+        is_current = verdict is not None and verdict.observed_generation == self.binding.metadata.generation
+        return verdict if verdict and is_current and verdict.status != "Unknown" else None
+
+    # The remaining properties exist from the phase Preparing on.
+
+    @property
+    def attempt(self) -> Attempt:
+        assert self.status.attempt is not None
+        return self.status.attempt
+
+    @property
+    def source(self) -> SourceStatus:
+        """The pinned source. It is recorded before the phase Copying."""
+        assert self.status.source is not None
+        return self.status.source
+
+    @property
+    def fence(self) -> Alarm:
+        return fence_alarm(int(self.attempt.fence_id, 16))
+
+    @property
+    def is_target_fenced(self) -> bool:
+        """Whether the target answered, and has this attempt's fence."""
+        return self.target is not None and self.fence in self.target.alarms
+
+    @property
+    def request_id(self) -> str:
+        """The ID under which the target reports this attempt's restore, even if the EtcdRestore was deleted."""
+        metadata = ObjectMeta(name=attempt_name(self.migration, self.attempt))
+        return EtcdRestore(metadata=metadata, spec=restore_spec(self.migration, self.attempt)).request_id
+
+    @property
+    def progress(self) -> RestoreProgress | None:
+        """The target's report about this attempt's restore or its rollback."""
+        progress = self.cluster.status.restore if self.cluster else None
+        return progress if progress and progress.id == self.request_id else None
+
+    @property
+    def has_loaded_copy(self) -> bool:
+        """Whether the target's members have switched to the copy, even if they have left it since."""
+        return self._is_in_history(rollback=False)
+
+    @property
+    def has_rolled_back(self) -> bool:
+        """Whether the target's members have switched back to their previous data."""
+        return self._is_in_history(rollback=True)
+
+    def _is_in_history(self, *, rollback: bool) -> bool:
+        history = self.cluster.status.restore_history if self.cluster else None
+        return request_key(self.request_id, rollback=rollback) in (history or ())
+
+    @property
+    def copy_cluster_id(self) -> str | None:
+        """The etcd cluster ID of the copy, or None if it is unknown."""
+        if self.status.verification:
+            return self.status.verification.cluster_id
+        progress = self.progress
+        if progress is None or self.has_rolled_back or progress.reason == ROLLBACK_FAILED:
+            return None
+        return progress.cluster_id if progress.phase in ("Starting", "Completed", "Failed") else None
+
+    @property
+    def is_copy_open(self) -> bool:
+        """Whether the target serves the copy without the fence. It may then have writes that the source lacks."""
+        return self.target is not None and self.target.cluster_id == self.copy_cluster_id and not self.is_target_fenced
+
+
+def belongs_to(migration: EtcdMigration, raw: Manifest) -> bool:
+    """Return whether the migration created the object. An orphaning deletion would remove an owner reference."""
+    return KubeObject(raw).annotations.get(MIGRATION_UID) == migration.metadata.uid
+
+
+def deadline_of(migration: EtcdMigration, attempt: Attempt | None) -> datetime | None:
+    """Return when `spec.fenceTimeout` expires, or None before the phase Copying."""
+    if attempt is None or attempt.copy_started_at is None:
+        return None
+    return attempt.copy_started_at + timedelta(seconds=migration.spec.fence_timeout.total_seconds())

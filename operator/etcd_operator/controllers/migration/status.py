@@ -1,0 +1,170 @@
+"""Computes the status and the events of an EtcdMigration from one observation and its plan."""
+
+import shlex
+from collections.abc import Iterator
+
+from etcd_operator.api.migration import COMMITTED_PHASES, EtcdMigrationStatus
+from etcd_operator.controllers.migration.plan.steps import Plan
+from etcd_operator.controllers.migration.resources import attempt_name
+from etcd_operator.controllers.migration.state import Observation, deadline_of
+from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, find_condition, transition_events
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+
+#: The phases in which the source may be fenced, and the target has not opened.
+_FENCED_PHASES = ("Copying", "Restoring", "Verifying")
+_PREFLIGHT_PHASES = ("Checking", "Blocked", "ReadyForCutover")
+
+
+def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
+    """Apply the plan's changes, and derive the other fields."""
+    migration = observed.migration
+    status = observed.status.model_copy(update=plan.changes)
+    if status.phase is None:
+        status = status.model_copy(update={"phase": "Checking"})
+    attempt = status.attempt
+    problem = plan.problem or _lasting_problem(status)
+    message = sentences(*_describe_phase(observed, status), plan.waiting, plan.problem.message if plan.problem else "")
+    is_lifting = status.phase == "Aborting" and _may_be_fenced(status) and not status.opened_at
+    has_restore = observed.restore is not None or status.phase == "Restoring"
+    states = (
+        _preflight_condition(status),
+        _fenced_condition(status),
+        _degraded_condition(problem),
+        ConditionState("Ready", "True" if status.phase == "Completed" else "False", str(status.phase), message),
+    )
+    derived = {
+        "observed_generation": migration.metadata.generation,
+        "message": message,
+        "deadline": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
+        "lift_fence_command": lift_command(observed, status) if status.phase in _FENCED_PHASES or is_lifting else None,
+        "binding": observed.binding.metadata.name if observed.binding and status.phase != "Aborted" else None,
+        "restore": attempt_name(migration, attempt) if attempt and has_restore else None,
+        "conditions": conditions(states, status.conditions, generation=migration.metadata.generation, at=observed.at),
+    }
+    return status.model_copy(update=derived)
+
+
+def lift_command(observed: Observation, status: EtcdMigrationStatus) -> str:
+    """Return the command that lifts the fence, for a directory that has the keys of the source's Secrets as files."""
+    assert status.source is not None
+    source = observed.migration.spec.source
+    # The source chooses the URLs that its members advertise.
+    words = ["etcdctl", shlex.quote(f"--endpoints={','.join(status.source.endpoints)}")]
+    if source.tls_ref:
+        secret = observed.secrets.get(source.tls_ref.name)
+        flags = {"ca.crt": "--cacert", "tls.crt": "--cert", "tls.key": "--key"}
+        words += [f"{flag}={key}" for key, flag in flags.items() if secret is None or key in secret.keys]
+    if source.password_ref:
+        words += ['--user="$(cat username)"', '--password="$(cat password)"']
+    return " ".join([*words, "alarm", "disarm"])
+
+
+def _may_be_fenced(status: EtcdMigrationStatus) -> bool:
+    return status.attempt is not None and status.attempt.copy_started_at is not None and not status.attempt.lifted_at
+
+
+def _describe_phase(observed: Observation, status: EtcdMigrationStatus) -> Iterator[str]:
+    target = f"EtcdCluster {observed.cluster_name}"
+    match status.phase:
+        case "Checking":
+            yield "Checking the source and the target."
+        case "Blocked":
+            yield from (blocker.message for blocker in status.blockers[:3])
+        case "ReadyForCutover":
+            yield f"The checks passed. A cutover stops all writes for about {status.estimated_downtime}."
+            yield "Review status.warnings, then set spec.cutover to true."
+        case "Preparing":
+            yield "Preparing the cutover. The source still accepts writes."
+        case "Copying":
+            yield "Fencing the source and saving its snapshot."
+        case "Restoring":
+            yield f"The source is fenced. Loading its snapshot into {target}."
+        case "Verifying":
+            yield f"The source is fenced. Comparing it with {target}."
+        case "Switching" if status.opened_at is None:
+            yield f"Opening {target}. Do not lift the source's fence."
+            command = f"kubectl etcd ctl -n {observed.migration.metadata.namespace} {observed.cluster_name}"
+            yield f"If the operator is unavailable, open the target with `{command} -- alarm disarm`."
+        case "Switching":
+            yield f"{target} accepts writes. Do not lift the source's fence."
+        case "Completed":
+            yield f"{target} has the data and accepts writes. The source stays fenced, and still serves stale reads."
+            yield _describe_next_action(observed)
+        case "Aborting" | "Aborted":
+            yield from _describe_abort(observed, status)
+
+
+def _describe_next_action(observed: Observation) -> str:
+    if observed.migration.spec.kubeadm is None:
+        return "Move the clients to the target, then stop the source."
+    name = observed.migration.metadata.name
+    return f"To stop a stacked etcd, set spec.stackedEtcd to Retire in ApiServerBinding {name}."
+
+
+def _describe_abort(observed: Observation, status: EtcdMigrationStatus) -> Iterator[str]:
+    attempt = status.attempt
+    assert attempt is not None
+    yield "The cutover was aborted." if status.phase == "Aborted" else "Aborting the cutover."
+    yield attempt.abort.message if attempt.abort else ""
+    if status.opened_at:
+        return
+    if not _may_be_fenced(status):
+        yield "The source's fence is lifted." if attempt.lifted_at else "The source was not fenced."
+    if status.phase == "Aborted" and observed.cluster is None and attempt.fenced_revision is not None:
+        yield "Retained volumes of the target may have a fenced copy. Delete them before you recreate the target."
+    if status.phase == "Aborted":
+        yield f"To try again, set spec.cutover to {'true' if status.cutover_allowed else 'false and then to true'}."
+
+
+def _lasting_problem(status: EtcdMigrationStatus) -> Problem | None:
+    """Return the problem that follows from the status alone."""
+    cause = status.attempt.abort if status.attempt else None
+    if status.phase == "Blocked":
+        return Problem(reason=status.blockers[0].reason, message=status.blockers[0].message)
+    if status.phase in ("Aborting", "Aborted") and cause and cause.reason != MigrationReason.CANCELED:
+        return Problem(reason=cause.reason, message=cause.message)
+    if status.phase in COMMITTED_PHASES and status.verification is None:
+        message = (
+            "Someone opened the target before the operator had accepted the verification. Check that it has the "
+            "source's last writes, and that the source is still fenced."
+        )
+        return Problem(reason=MigrationReason.OPENED_BY_HAND, message=message)
+    return None
+
+
+def _preflight_condition(status: EtcdMigrationStatus) -> ConditionState:
+    if status.blockers:
+        return ConditionState("PreflightPassed", "False", status.blockers[0].reason, status.blockers[0].message)
+    has_copied = status.attempt is not None and status.attempt.copy_started_at is not None
+    if status.phase == "ReadyForCutover" or (has_copied and status.phase not in _PREFLIGHT_PHASES):
+        return ConditionState("PreflightPassed", "True", MigrationReason.AS_EXPECTED, "The checks found no blocker.")
+    return ConditionState("PreflightPassed", "Unknown", "Checking", "The checks have not finished.")
+
+
+def _fenced_condition(status: EtcdMigrationStatus) -> ConditionState:
+    phase = str(status.phase)
+    if any(blocker.reason == MigrationReason.CUTOVER_NOT_REQUESTED for blocker in status.blockers):
+        return ConditionState("SourceFenced", "Unknown", phase, "An earlier migration may have fenced the source.")
+    if not _may_be_fenced(status):
+        return ConditionState("SourceFenced", "False", phase, "This migration has no fence on the source.")
+    if phase in ("Restoring", "Verifying") or (phase in COMMITTED_PHASES and status.verification):
+        return ConditionState("SourceFenced", "True", phase, "The source rejects writes.")
+    return ConditionState("SourceFenced", "Unknown", phase, "The source may reject writes.")
+
+
+def _degraded_condition(problem: Problem | None) -> ConditionState:
+    if problem is None:
+        return ConditionState("Degraded", "False", MigrationReason.AS_EXPECTED, "No action is required.")
+    return ConditionState("Degraded", "True", problem.reason, problem.message)
+
+
+def status_events(before: EtcdMigrationStatus, after: EtcdMigrationStatus) -> list[Event]:
+    """Return an event for a new phase, for the opening of the target, and for a new problem."""
+    events = transition_events(before.conditions, after.conditions, "Ready", warning=False)
+    if after.opened_at and not before.opened_at:
+        events.append(Event(type="Normal", reason="TargetOpened", message="The target accepts writes."))
+    degraded = find_condition(after.conditions, "Degraded")
+    if degraded and degraded.status == "True":
+        events += transition_events(before.conditions, after.conditions, "Degraded", warning=True)
+    return events

@@ -1,0 +1,54 @@
+"""The reasons in the status and the events of an EtcdMigration.
+
+A phase is also a reason. Others come from the check pod (`protocol.CheckReason`) and from the ApiServerBinding.
+"""
+
+from enum import StrEnum
+
+
+class MigrationReason(StrEnum):
+    """Why a migration is blocked, has a warning, was aborted, or needs attention."""
+
+    AS_EXPECTED = "AsExpected"
+
+    # Blockers
+    CUTOVER_NOT_REQUESTED = "CutoverNotRequested"
+    TARGET_NOT_FOUND = "TargetNotFound"
+    TARGET_NOT_READY = "TargetNotReady"
+    TARGET_UNSUITABLE = "TargetUnsuitable"
+    TARGET_NOT_EMPTY = "TargetNotEmpty"
+    TARGET_IN_USE = "TargetInUse"
+    TARGET_TOO_SMALL = "TargetTooSmall"
+    INCOMPATIBLE_VERSION = "IncompatibleVersion"
+    INVALID_SECRET = "InvalidSecret"
+    NAME_CONFLICT = "NameConflict"
+    IMAGE_UNKNOWN = "ImageUnknown"
+    CHECK_FAILED = "CheckFailed"
+    REQUEST_REJECTED = "RequestRejected"
+
+    # Warnings
+    HEALTH_PROBES = "HealthProbes"
+    STALE_READS = "StaleReads"
+    AUTHENTICATION_COPIED = "AuthenticationCopied"
+    QUOTA_ALMOST_FULL = "QuotaAlmostFull"
+    FENCE_TIMEOUT_TOO_SHORT = "FenceTimeoutTooShort"
+
+    # Causes of an abort. A blocker that appears in the phase Preparing is one too.
+    CANCELED = "Canceled"
+    DEADLINE_EXCEEDED = "DeadlineExceeded"
+    SOURCE_REPLACED = "SourceReplaced"
+    TARGET_CHANGED = "TargetChanged"
+    COPY_FAILED = "CopyFailed"
+    RESTORE_FAILED = "RestoreFailed"
+    VERIFICATION_FAILED = "VerificationFailed"
+    FENCE_LIFTED = "FenceLifted"
+    CONTROL_PLANE_NOT_READY = "ControlPlaneNotReady"
+
+    # Problems during and after a cutover
+    POD_PENDING = "PodPending"
+    LIFT_FAILED = "LiftFailed"
+    COPY_POD_STUCK = "CopyPodStuck"
+    TARGET_NOT_RESET = "TargetNotReset"
+    OPEN_BLOCKED = "OpenBlocked"
+    OPENED_BY_HAND = "OpenedByHand"
+    STATUS_REJECTED = "StatusRejected"

@@ -1,0 +1,230 @@
+"""An aborted cutover ends with a writable source and an empty, open target."""
+
+from collections.abc import Callable
+
+import pytest
+
+from etcd_operator.clients.kube.errors import Forbidden
+from model.scenarios.builders_migration import CANCELABLE, migration_in
+from model.simulator.migration_world import KUBEADM, MigrationWorld
+from model.simulator.operator import Fault, fault_positions
+
+
+def _fail_node(world: MigrationWorld) -> None:
+    world.is_guest_node_down = True
+    world.step_target()
+
+
+def _delete_target(world: MigrationWorld) -> None:
+    world.delete("EtcdCluster", "a")
+
+
+def _delete_in_foreground(world: MigrationWorld) -> None:
+    world.delete("EtcdMigration", "m", "Foreground")
+    world.tick()
+
+
+#: Each interruption, and the reason for the abort. None means that it depends on the phase or cannot be read.
+INTERRUPTIONS: dict[str, tuple[Callable[[MigrationWorld], None], str | None]] = {
+    "cancel": (lambda world: world.set_spec(cutover=False), "Canceled"),
+    "delete": (lambda world: world.delete("EtcdMigration", "m"), None),
+    "delete in the foreground": (_delete_in_foreground, None),
+    "deadline": (lambda world: world.stop_operator(700), "DeadlineExceeded"),
+    "node failure": (_fail_node, None),
+    "target deleted": (_delete_target, None),
+}
+
+
+@pytest.mark.sampled(every=5)
+@pytest.mark.parametrize("phase", CANCELABLE[::-1])
+@pytest.mark.parametrize("interruption", INTERRUPTIONS)
+def test_interruption_aborts_the_cutover(interruption: str, phase: str) -> None:
+    world = migration_in(phase, kubeadm=KUBEADM)
+    interrupt, reason = INTERRUPTIONS[interruption]
+    interrupt(world)
+    world.assert_aborted(reason)
+
+
+@pytest.mark.sampled(every=6)
+@pytest.mark.parametrize("delay", range(18))
+def test_cancel_at_any_point_of_the_restore(delay: int) -> None:
+    world = migration_in("Restoring")
+    world.reconcile_migration()
+    for _ in range(delay):
+        world.step_target()
+    world.set_spec(cutover=False)
+    world.assert_aborted("Canceled")
+
+
+@pytest.mark.parametrize("fault", ["crash after", "fail after"])
+def test_abort_survives_a_fault_at_every_write(fault: Fault) -> None:
+    world = migration_in("Verifying", kubeadm=KUBEADM)
+    world.fault_at = lambda number: fault
+    world.set_spec(cutover=False)
+    world.assert_aborted("Canceled")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["crash before", "fail before", "between"])
+def test_abort_survives_one_fault_at_any_write(fault: Fault) -> None:
+    for position in fault_positions(fault):
+        world = migration_in("Verifying", kubeadm=KUBEADM)
+        number = len(world.migration_writes) + position
+        world.fault_at = {number: fault}.get
+        world.set_spec(cutover=False)
+        world.assert_aborted("Canceled")
+        if len(world.migration_writes) < number:
+            return
+
+
+def test_second_attempt_after_a_rollback_completes() -> None:
+    world = migration_in("Restoring", kubeadm=KUBEADM)
+    first = world.status.attempt
+    world.pods.finds_mismatch = True
+    world.assert_aborted("VerificationFailed")
+    world.pods.finds_mismatch = False
+    world.step(3600)
+    assert (world.status.phase, world.reconcile_migration()) == ("Aborted", [])
+    world.set_spec(cutover=False)
+    world.run_to("ReadyForCutover")
+    world.set_spec(cutover=True)
+    world.assert_completed()
+    assert first is not None
+    assert int(first.fence_id, 16) not in world.source.fences
+
+
+@pytest.mark.parametrize(
+    ("program", "reason"), [("migration-copy", "CopyFailed"), ("migration-verify", "VerificationFailed")]
+)
+def test_failing_pod_aborts_the_cutover(program: str, reason: str) -> None:
+    world = migration_in("Copying")
+    world.pods.failures = {program: 99, "migration-lift": 2}
+    world.assert_aborted(reason)
+
+
+@pytest.mark.parametrize("phase", ["Restoring", "Verifying", "Switching"])
+def test_fence_that_was_lifted_by_hand_aborts_the_cutover(phase: str) -> None:
+    world = migration_in(phase)
+    world.stop_operator(40)
+    world.source.fences.clear()
+    world.assert_aborted("FenceLifted")
+
+
+def test_lift_is_repeated_until_a_lost_copy_pod_has_stopped() -> None:
+    world = migration_in("Copying")
+    world.step()
+    (uid,) = (pod["metadata"]["uid"] for pod in world.pods_named("m-copy"))
+    world.pods.stalled.add(uid)
+    world.set_spec(cutover=False)
+    world.run_until(lambda: world.condition("Degraded") == ("True", "CopyPodStuck"))
+    world.pods.run_step(uid)
+    assert world.source.fences
+    world.run_until(lambda: not world.source.fences, steps=15)
+    assert world.status.phase == "Aborting"
+    world.pods.stalled.clear()
+    world.assert_aborted("Canceled")
+
+
+def test_lift_that_started_before_the_copy_pod_stopped_is_not_final() -> None:
+    world = migration_in("Copying")
+    world.step()
+    (uid,) = (pod["metadata"]["uid"] for pod in world.pods_named("m-copy"))
+    world.pods.stalled.add(uid)
+    world.set_spec(cutover=False)
+    world.run_until(lambda: any(pod["status"]["phase"] == "Succeeded" for pod in world.pods_named("m-lift")))
+    world.pods.run_step(uid)
+    world.pods.stalled.clear()
+    world.tick()
+    world.assert_aborted("Canceled")
+
+
+def test_lift_pod_on_a_failed_node_is_replaced() -> None:
+    world = migration_in("Restoring")
+    world.set_spec(cutover=False)
+    world.run_until(lambda: world.pods_named("m-lift"))
+    world.pods.stalled = {pod["metadata"]["uid"] for pod in world.pods_named("m-lift")}
+    world.run_until(lambda: not world.source.fences, seconds=10, steps=12)
+
+
+def test_source_is_lifted_while_the_target_cannot_roll_back() -> None:
+    world = migration_in("Verifying")
+    world.edit("EtcdCluster", "a", {"spec": {"paused": True}})
+    world.set_spec(cutover=False)
+    world.run_until(lambda: world.condition("SourceFenced")[0] == "False", steps=6)
+    world.step()
+    assert (world.status.phase, world.condition("Degraded")) == ("Aborting", ("True", "TargetNotReset"))
+    world.edit("EtcdCluster", "a", {"spec": {"paused": False}})
+    world.assert_aborted("Canceled")
+
+
+@pytest.mark.parametrize("cause", ["terminating namespace", "deleted Secret", "unreachable source"])
+def test_deletion_waits_and_shows_the_command_while_the_lift_fails(cause: str) -> None:
+    world = migration_in("Restoring")
+    secret = world.store.get("Secret", "old")
+    assert secret is not None
+    if cause == "terminating namespace":
+        world.operator.kube.denied["create Pod"] = Forbidden(status=403, reason="Forbidden", message="terminating")
+    elif cause == "deleted Secret":
+        world.delete("Secret", "old")
+    else:
+        world.source.is_reachable = False
+    world.delete("EtcdMigration", "m")
+    world.run_until(lambda: world.condition("Degraded") == ("True", "LiftFailed"), steps=10)
+    flags = "--endpoints=https://192.0.2.1:2379 --cacert=ca.crt --cert=tls.crt --key=tls.key"
+    assert world.status.lift_fence_command == f"etcdctl {flags} alarm disarm"
+    world.operator.kube.denied.clear()
+    world.store.create(secret)
+    world.source.is_reachable = True
+    world.assert_aborted()
+
+
+@pytest.mark.parametrize(
+    ("phase", "kind", "reason"),
+    [
+        ("Copying", "PersistentVolumeClaim", "CopyFailed"),
+        ("Copying", "Pod", "CopyFailed"),
+        ("Restoring", "EtcdRestore", "RestoreFailed"),
+        ("Restoring", "ApiServerBinding", "ControlPlaneNotReady"),
+    ],
+)
+def test_deleted_object_aborts_the_cutover(phase: str, kind: str, reason: str) -> None:
+    world = migration_in(phase, kubeadm=KUBEADM)
+    for _ in range(1 if phase == "Copying" else 3):
+        world.step()
+    for raw in world.store.all(kind, {"externaletcd.io/migration": "m"}):
+        world.delete(kind, raw["metadata"]["name"])
+    world.assert_aborted(reason)
+
+
+def test_copy_is_rolled_back_after_its_restore_was_deleted() -> None:
+    world = migration_in("Verifying")
+    world.delete("EtcdRestore", world.status.restore or "")
+    world.set_spec(cutover=False)
+    world.assert_aborted("Canceled")
+
+
+def test_rejected_restore_aborts_at_once() -> None:
+    world = migration_in("Restoring")
+    world.operator.kube.denied["create EtcdRestore"] = Forbidden(status=403, reason="Forbidden", message="quota")
+    world.assert_aborted("RequestRejected")
+
+
+def test_target_that_is_opened_before_it_has_the_copy_aborts_the_cutover() -> None:
+    world = migration_in("Copying")
+    world.step()
+    assert world.status.attempt is not None
+    world.lift_fence(int(world.status.attempt.fence_id, 16))
+    world.assert_aborted("TargetChanged")
+
+
+def test_copy_that_is_opened_during_an_abort_is_neither_rolled_back_nor_lifted() -> None:
+    world = migration_in("Verifying")
+    world.set_spec(cutover=False)
+    world.run_to("Aborting")
+    assert world.status.attempt is not None
+    world.is_opened_by_hand = True
+    world.lift_fence(int(world.status.attempt.fence_id, 16))
+    world.run_to("Aborted")
+    assert world.condition("Degraded") == ("True", "OpenedByHand")
+    assert world.source.fences
+    assert world.write()

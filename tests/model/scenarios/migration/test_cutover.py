@@ -1,0 +1,183 @@
+"""A cutover completes without losing a write, whenever the operator crashes or a request fails."""
+
+import pytest
+
+from etcd_operator.clients.kube.errors import Forbidden
+from model.scenarios.builders_migration import checked_migration, migration_in
+from model.simulator.migration_world import KUBEADM, MigrationWorld
+from model.simulator.operator import Fault, fault_positions
+
+FAULTS: tuple[Fault, ...] = ("crash before", "crash after", "fail before", "fail after", "between")
+
+
+def test_cutover_records_each_phase_and_then_stays_quiet() -> None:
+    world = migration_in("Preparing", members=3, tls=True)
+    world.assert_completed()
+    normal = [event.split()[1].rstrip(":") for event in world.operator.events if event.startswith("Normal")]
+    expected = ["ReadyForCutover", "Preparing", "Copying", "Verifying", "Switching", "TargetOpened"]
+    assert [reason for reason in normal if reason in expected] == expected
+    status = world.status
+    assert status.verification is not None
+    assert (status.verification.keys, status.verification.revision) == (len(world.source.values), world.source.revision)
+    assert (world.condition("SourceFenced")[0], world.condition("Degraded")[0]) == ("True", "False")
+    started = sorted(name.removeprefix("migration-") for name in world.pods.started)
+    assert started == ["check", "check", "copy", "leases", "verify"]
+    assert world.reconcile_migration() == []
+    assert world.operator.result.requeue_after is None
+
+
+def test_deleting_a_completed_migration_keeps_the_fence_the_data_and_the_binding() -> None:
+    world = migration_in("Preparing", kubeadm=KUBEADM)
+    world.assert_completed()
+    assert "migration-leases" not in world.pods.started
+    world.delete("EtcdMigration", "m")
+    world.run_until(lambda: not world.store.all("EtcdRestore"))
+    (binding,) = world.store.all("ApiServerBinding")
+    assert "migration" not in binding["spec"]
+    assert world.source.fences
+    assert world.write()
+
+
+@pytest.mark.parametrize("fault", ["crash after", "fail after"])
+def test_cutover_survives_a_fault_at_every_write(fault: Fault) -> None:
+    world = checked_migration(kubeadm=KUBEADM)
+    world.fault_at = lambda number: fault
+    world.set_spec(cutover=True)
+    world.assert_completed()
+    assert world.pods.started.count("migration-copy") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", FAULTS)
+def test_cutover_survives_one_fault_at_any_write(fault: Fault) -> None:
+    for position in fault_positions(fault):
+        world = checked_migration(kubeadm=KUBEADM)
+        number = len(world.migration_writes) + position
+        world.fault_at = {number: fault}.get
+        world.set_spec(cutover=True)
+        world.assert_completed()
+        if len(world.migration_writes) < number:
+            return
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("action", ["cancel", "delete", "lift by hand", "exceed the deadline"])
+def test_interruption_while_the_operator_is_down_after_any_write(action: str) -> None:
+    for position in fault_positions("crash after"):
+        world = checked_migration(kubeadm=KUBEADM)
+        number = len(world.migration_writes) + position
+        world.fault_at = {number: "crash after"}.get  # type: ignore[assignment]
+        world.set_spec(cutover=True)
+        world.run_until(lambda: len(world.migration_writes) >= number or world.open_copies())  # noqa: B023
+        if world.open_copies():
+            return
+        _interrupt(world, action)
+
+
+def _interrupt(world: MigrationWorld, action: str) -> None:
+    is_committed = world.status.phase == "Switching"
+    world.stop_operator(700 if action == "exceed the deadline" else 40)
+    is_aborted = not is_committed
+    if action == "lift by hand":
+        is_aborted = bool(world.source.fences)
+        world.source.fences.clear()
+    elif action == "delete":
+        world.delete("EtcdMigration", "m")
+    elif action == "cancel" and not is_committed:
+        world.set_spec(cutover=False)
+    if is_aborted:
+        world.assert_aborted()
+    else:
+        world.run_until(lambda: world.migration is None or world.status.phase == "Completed")
+        assert world.open_copies()
+
+
+def test_old_proof_is_repeated_before_the_target_opens() -> None:
+    world = migration_in("Switching")
+    world.stop_operator(40)
+    assert "disarm" not in world.reconcile_migration()
+    world.assert_completed()
+    assert world.pods.started.count("migration-verify") == 2
+
+
+def test_cancel_that_arrives_with_the_commit_wins() -> None:
+    world = migration_in("Verifying")
+    for _ in range(5):
+        world.tick()
+    world.operator.kube.before_write = lambda: world.store.patch("EtcdMigration", "m", {"spec": {"cutover": False}})
+    assert world.reconcile_migration() == ["apply status"]
+    assert world.status.phase == "Verifying"
+    world.assert_aborted("Canceled")
+
+
+@pytest.mark.parametrize("phase", ["Preparing", "Verifying"])
+def test_nothing_is_fenced_or_opened_while_the_status_is_rejected(phase: str) -> None:
+    world = migration_in(phase)
+    world.operator.kube.before_write = lambda: _reject_status(world)
+    fences = set(world.source.fences)
+    for _ in range(10):
+        world.step()
+    assert (world.source.fences, world.open_copies()) == (fences, [])
+    warning = next(event for event in world.operator.events if "StatusRejected" in event)
+    assert ("alarm disarm" in warning) == bool(fences)
+    world.operator.restart()
+    world.assert_completed()
+
+
+def _reject_status(world: MigrationWorld) -> None:
+    if world.operator.kube.writes[-1] == "apply status" and world.operator.key.kind == "EtcdMigration":
+        raise Forbidden(status=403, reason="Forbidden", message="denied")
+
+
+def test_evicted_verify_pod_is_replaced() -> None:
+    world = migration_in("Restoring")
+    world.pods.failures["migration-verify"] = 2
+    world.assert_completed()
+
+
+def test_target_that_is_opened_by_hand_is_kept_even_after_the_deadline() -> None:
+    world = migration_in("Verifying")
+    assert world.status.attempt is not None
+    world.is_opened_by_hand = True
+    world.lift_fence(int(world.status.attempt.fence_id, 16))
+    world.stop_operator(700)
+    world.assert_completed()
+    assert world.condition("Degraded") == ("True", "OpenedByHand")
+
+
+def test_source_stays_fenced_if_the_target_is_deleted_after_the_commit() -> None:
+    world = migration_in("Switching")
+    world.delete("EtcdCluster", "a")
+    world.step(700)
+    world.step()
+    assert (world.status.phase, world.condition("Degraded")) == ("Switching", ("True", "OpenBlocked"))
+    world.delete("EtcdMigration", "m")
+    world.run_until(lambda: world.migration is None)
+    assert world.source.fences
+
+
+def test_node_that_fails_after_the_commit_delays_only_the_completion() -> None:
+    world = migration_in("Switching", kubeadm=KUBEADM)
+    world.is_guest_node_down = True
+    for _ in range(4):
+        world.step(300)
+    assert world.status.phase == "Switching"
+    assert world.write()
+    world.is_guest_node_down = False
+    world.assert_completed()
+
+
+@pytest.mark.parametrize("phase", ["Restoring", "Completed"])
+@pytest.mark.parametrize("has_new_uid", [True, False])
+def test_object_without_its_status_changes_nothing(phase: str, has_new_uid: bool) -> None:
+    world = migration_in(phase, kubeadm=KUBEADM)
+    assert world.migration is not None
+    del world.migration["status"]
+    if has_new_uid:
+        world.migration["metadata"]["uid"] = "restored"
+    world.migration_writes.clear()
+    for _ in range(5):
+        world.step()
+    assert set(world.migration_writes) <= {"apply status", "patch EtcdMigration"}
+    assert world.condition("Degraded") == ("True", "CutoverNotRequested")
+    assert world.source.fences

@@ -1,0 +1,140 @@
+"""The checks of a migration report each blocker, and change nothing."""
+
+from collections.abc import Callable
+
+import pytest
+
+from etcd_operator.api.base import API_VERSION
+from etcd_operator.clients.kube.errors import Forbidden
+from model.scenarios.builders import spec
+from model.scenarios.builders_migration import checked_migration, migration_in
+from model.simulator.migration_world import KUBEADM, MigrationWorld
+
+
+def _write_to_target(world: MigrationWorld) -> None:
+    assert world.etcd.put(world.etcd.processes["a-0"], "own")
+
+
+def _edit_target(**fields: object) -> Callable[[MigrationWorld], None]:
+    return lambda world: world.edit("EtcdCluster", "a", {"spec": fields})
+
+
+def _change_source(**fields: object) -> Callable[[MigrationWorld], None]:
+    return lambda world: vars(world.source).update(fields)
+
+
+def _add_binding(name: str, cluster: str) -> Callable[[MigrationWorld], object]:
+    binding = {
+        "apiVersion": API_VERSION,
+        "kind": "ApiServerBinding",
+        "metadata": {"name": name, "namespace": "ns"},
+        "spec": {"clusterRef": {"name": cluster}, "target": {"manual": {}}},
+    }
+    return lambda world: world.store.create(binding)
+
+
+def _start_other_cutover(world: MigrationWorld) -> None:
+    world.create_migration("other")
+    world.edit("EtcdMigration", "other", {"status": {"phase": "Preparing"}})
+
+
+def _reject_pods(world: MigrationWorld) -> None:
+    world.operator.kube.denied["create Pod"] = Forbidden(status=403, reason="Forbidden", message="exceeded quota")
+
+
+BLOCKERS: dict[str, tuple[Callable[[MigrationWorld], object], str]] = {
+    "not empty": (_write_to_target, "TargetNotEmpty"),
+    "missing": (lambda world: world.delete("EtcdCluster", "a"), "TargetNotFound"),
+    "paused": (_edit_target(paused=True), "TargetUnsuitable"),
+    "hibernated": (_edit_target(hibernation="Enabled"), "TargetUnsuitable"),
+    "being restored": (lambda world: world.request_restore("r", "b"), "TargetNotReady"),
+    "fenced": (lambda world: world.fence(0xFE9CE000 << 32), "TargetNotReady"),
+    "bound": (_add_binding("api", "a"), "TargetInUse"),
+    "claimed": (_start_other_cutover, "TargetInUse"),
+    "binding name": (_add_binding("m", "b"), "NameConflict"),
+    "newer source": (_change_source(version="3.8.0"), "IncompatibleVersion"),
+    "small volume": (_edit_target(storage={"size": "200Mi"}), "TargetTooSmall"),
+    "quota": (_change_source(size_bytes=3 * 2**30), "TargetTooSmall"),
+    "locked out": (_change_source(auth_enabled=True), "TargetUnsuitable"),
+    "unreachable": (_change_source(is_reachable=False), "SourceUnreachable"),
+    "no Secret": (lambda world: world.delete("Secret", "old"), "InvalidSecret"),
+    "no key": (lambda world: world.edit("Secret", "old", {"data": {"tls.key": None}}), "InvalidSecret"),
+    "check crashes": (lambda world: world.pods.failures.update({"migration-check": 9}), "CheckFailed"),
+    "pod rejected": (_reject_pods, "RequestRejected"),
+    "node down": (lambda world: setattr(world, "is_guest_node_down", True), "NodeDown"),
+}
+
+
+@pytest.mark.parametrize("name", BLOCKERS)
+def test_blocker_is_reported_and_prevents_the_cutover(name: str) -> None:
+    world = MigrationWorld(spec(1))
+    cause, reason = BLOCKERS[name]
+    cause(world)
+    world.create_migration(kubeadm=KUBEADM)
+    world.run_until(lambda: reason in {blocker.reason for blocker in world.status.blockers}, steps=8)
+    assert (world.status.phase, world.condition("PreflightPassed")[0]) == ("Blocked", "False")
+    world.set_spec(cutover=True)
+    world.run_until(lambda: world.status.phase == "Aborted", seconds=100, steps=12)
+    assert "raise_alarm" not in world.migration_writes
+    assert "migration-copy" not in world.pods.started
+
+
+def test_checks_repeat_without_leaving_the_phase() -> None:
+    world = checked_migration()
+    world.step()
+    assert {warning.reason for warning in world.status.warnings} == {"HealthProbes", "StaleReads"}
+    assert world.reconcile_migration() == []
+    world.step(1800)
+    for _ in range(4):
+        world.step()
+        assert world.status.phase == "ReadyForCutover"
+    assert (world.pods.started, len(world.pods_named("m-"))) == (["migration-check"] * 2, 1)
+
+
+def test_blocker_ends_when_its_cause_does() -> None:
+    world = MigrationWorld(spec(1))
+    world.source.is_reachable = False
+    world.create_migration()
+    world.run_to("Blocked")
+    world.source.is_reachable = True
+    world.run_until(lambda: world.status.phase == "ReadyForCutover", seconds=10, steps=8)
+
+
+def test_migration_that_is_created_with_cutover_waits_for_a_request() -> None:
+    world = MigrationWorld(spec(1))
+    world.create_migration(cutover=True)
+    world.run_to("Blocked")
+    assert world.status.blockers[0].reason == "CutoverNotRequested"
+    world.set_spec(cutover=False)
+    world.run_to("ReadyForCutover")
+
+
+def test_other_etcd_at_the_same_address_is_not_fenced() -> None:
+    world = migration_in("Preparing")
+    world.source.cluster_id = "51"
+    world.assert_aborted("SourceReplaced")
+    assert "migration-copy" not in world.pods.started
+
+
+def test_key_that_is_written_just_before_the_fence_aborts_the_cutover() -> None:
+    world = migration_in("Preparing")
+
+    def write_before_the_fence() -> None:
+        if world.operator.kube.writes[-1] == "raise_alarm":
+            _write_to_target(world)
+
+    world.operator.kube.before_write = write_before_the_fence
+    world.run_to("Aborted")
+    assert world.condition("Degraded") == ("True", "TargetNotEmpty")
+    assert not world.etcd.processes["a-0"].data.applied.alarms
+    assert "migration-copy" not in world.pods.started
+
+
+def test_binding_follows_the_spec_and_is_deleted_with_the_migration() -> None:
+    world = checked_migration(kubeadm=KUBEADM)
+    world.set_spec(kubeadm={"prefix": "/other"})
+    world.step()
+    world.run_to("ReadyForCutover")
+    assert [binding["spec"]["prefix"] for binding in world.store.all("ApiServerBinding")] == ["/other"]
+    world.delete("EtcdMigration", "m")
+    world.assert_aborted()
