@@ -157,7 +157,7 @@ def _find_problem(observed: Observation, migration: BindingMigration) -> Problem
             return Problem(
                 reason=Reason.PREFIX_MISMATCH,
                 message=f"The API server on {location} stores its objects under {prefix}, not under"
-                f" {observed.binding.spec.prefix}. Recreate the EtcdMigration with spec.kubeadm.prefix: {prefix}.",
+                f" {observed.binding.spec.prefix}. Set spec.kubeadm.prefix of the EtcdMigration to {prefix}.",
             )
     if flags := overriding_flags(observed.kubeadm_config):
         return Problem(
