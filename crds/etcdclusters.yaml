@@ -3064,6 +3064,24 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
+                agent:
+                  description: The image of helper pods. Omitted if the operator cannot determine it.
+                  type: object
+                  required:
+                    - image
+                  properties:
+                    image:
+                      description: Name of the image.
+                      type: string
+                      maxLength: 4096
+                    pullSecrets:
+                      description: Names of the pull secrets that the operator adds to helper pods.
+                      type: array
+                      maxItems: 16
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
                 bootstrap:
                   description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
                     again.

@@ -4765,6 +4765,24 @@ spec:
                 required:
                 - phase
                 type: object
+              agent:
+                description: The image of helper pods. Omitted if the operator cannot determine it.
+                properties:
+                  image:
+                    description: Name of the image.
+                    maxLength: 4096
+                    type: string
+                  pullSecrets:
+                    description: Names of the pull secrets that the operator adds to helper pods.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - image
+                type: object
               bootstrap:
                 description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
                   again.

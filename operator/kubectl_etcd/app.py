@@ -1,12 +1,21 @@
 """The command line. Each command imports its implementation when it runs, so that help and completion start quickly."""
 
+import re
 from pathlib import Path
 from typing import Annotated, Literal
 
 from typer import Argument, BadParameter, Context, Exit, Option, Typer
 
 from kubectl_etcd.cluster.kubectl import Kubectl
-from kubectl_etcd.model.arguments import GLOBAL_FLAGS, ChangeOptions, Consumer, Output, Side, parse_timeout
+from kubectl_etcd.model.arguments import (
+    GLOBAL_FLAGS,
+    ChangeOptions,
+    Consumer,
+    Output,
+    Side,
+    SourceOptions,
+    parse_timeout,
+)
 
 app = Typer(
     name="kubectl etcd",
@@ -16,7 +25,9 @@ app = Typer(
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110},
 )
-command = app.command(epilog=f"Global options: -n, {', '.join(GLOBAL_FLAGS)}.")
+migrate = Typer(no_args_is_help=True, rich_markup_mode=None)
+_EPILOG = f"Global options: -n, {', '.join(GLOBAL_FLAGS)}."
+command = app.command(epilog=_EPILOG)
 
 Name = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdCluster.")]
 OptionalName = Annotated[str | None, Argument(metavar="NAME", help="Name of the EtcdCluster. Default: all.")]
@@ -26,6 +37,8 @@ Wait = Annotated[bool, Option("--wait", help="Show the progress until the operat
 Timeout = Annotated[str, Option(metavar="DURATION", help="Time limit for --wait. The operation continues after it.")]
 DryRun = Annotated[bool, Option("--dry-run", help="Validate and print the manifest without changing anything.")]
 Yes = Annotated[bool, Option("--yes", "-y", help="Do not ask for confirmation.")]
+Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration.")]
+WaitByDefault = Annotated[bool, Option(help="Show the progress until the operation ends.")]
 Force = Annotated[bool, Option("--force", help="Overwrite existing files.")]
 
 DEFAULT_TIMEOUT = "30m"
@@ -178,6 +191,16 @@ def restore(
     latest: Annotated[
         bool, Option("--latest", help="Restore the newest completed backup, except safety snapshots and corrupt data.")
     ] = False,
+    file: Annotated[
+        Path | None,
+        Option("--from-file", metavar="FILE", help="Upload and restore this snapshot: raw, gzip, zstd or zip."),
+    ] = None,
+    sha256: Annotated[
+        str | None, Option(metavar="DIGEST", help="Expected SHA-256 digest of --from-file, as sha256sum prints it.")
+    ] = None,
+    allow_missing_checksum: Annotated[
+        bool, Option("--allow-missing-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
+    ] = False,
     rollback: Annotated[bool, Option("--rollback", help="Return to the data from before the last restore.")] = False,
     restore_name: Annotated[
         str | None, Option("--name", help="Name of the EtcdRestore to create or to roll back.")
@@ -192,17 +215,36 @@ def restore(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Replace the data of a cluster with a backup.
+    """Replace the data of a cluster with a backup or a snapshot file.
 
     Writes made after the backup are lost. The command shows the loss and asks for confirmation.
+
+    --from-file uploads the file to a new PersistentVolumeClaim, which also receives the safety snapshot.
     """
     from kubectl_etcd.commands.backups import restore_backup, roll_back
+    from kubectl_etcd.commands.upload import restore_file
 
-    if sum(map(bool, (backup, latest, rollback))) != 1:
-        raise BadParameter("Specify exactly one of --from, --latest and --rollback.")
+    if sum(map(bool, (backup, latest, file, rollback))) != 1:
+        raise BadParameter("Specify exactly one of --from, --latest, --from-file and --rollback.")
+    if not file and (sha256 is not None or allow_missing_checksum):
+        raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
+    if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
+        raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(ctx.obj, name, options, restore_name=restore_name)
+    elif file:
+        restore_file(
+            ctx.obj,
+            name,
+            options,
+            path=file,
+            sha256=sha256,
+            allow_missing_checksum=allow_missing_checksum,
+            restore_name=restore_name,
+            safety_snapshot=safety_snapshot,
+            identity_secret=identity_secret,
+        )
     else:
         restore_backup(
             ctx.obj,
@@ -427,3 +469,130 @@ def report(
     from kubectl_etcd.commands.report import write_report
 
     write_report(ctx.obj, name, file=file, operator_namespace=operator_namespace, force=force)
+
+
+app.add_typer(migrate, name="migrate", help="Move a running etcd into an EtcdCluster.")
+
+
+@migrate.command("start", epilog=_EPILOG)
+def migrate_start(
+    ctx: Context,
+    migration: Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration to create.")],
+    target: Annotated[str, Option("--to", metavar="CLUSTER", help="The empty EtcdCluster that receives the data.")],
+    endpoints: Annotated[
+        list[str], Option(metavar="URLS", help="Comma-separated client URLs of the source's members. Can be repeated.")
+    ],
+    cacert: Annotated[Path | None, Option(metavar="FILE", help="CA certificate of the source.")] = None,
+    cert: Annotated[Path | None, Option(metavar="FILE", help="Client certificate for the source.")] = None,
+    key: Annotated[Path | None, Option(metavar="FILE", help="Private key of the client certificate.")] = None,
+    tls_secret: Annotated[
+        str | None, Option(metavar="SECRET", help="Existing Secret with ca.crt, and optionally tls.crt and tls.key.")
+    ] = None,
+    user: Annotated[
+        str | None,
+        Option(metavar="NAME", help="etcd user with the root role. The password is read from a prompt or stdin."),
+    ] = None,
+    password_secret: Annotated[
+        str | None, Option(metavar="SECRET", help="Existing Secret with the keys username and password.")
+    ] = None,
+    kubeadm_kubeconfig: Annotated[
+        Path | None, Option(metavar="FILE", help="Administrator kubeconfig of the kubeadm cluster to switch.")
+    ] = None,
+    fence_timeout: Annotated[
+        str | None, Option(metavar="DURATION", help="Abort a cutover that takes longer than this. Default: 10m.")
+    ] = None,
+    wait: WaitByDefault = True,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Create a migration and show the result of its preflight check.
+
+    Nothing changes on the source. Files and the password are stored in Secrets. The exit code is 1 if the migration is
+    blocked.
+    """
+    from kubectl_etcd.commands.migrate import start_migration
+
+    try:
+        source = SourceOptions(
+            endpoints=[url.strip() for value in endpoints for url in value.split(",") if url.strip()],
+            cacert=cacert,
+            cert=cert,
+            key=key,
+            tls_secret=tls_secret,
+            user=user,
+            password_secret=password_secret,
+            kubeadm_kubeconfig=kubeadm_kubeconfig,
+        )
+    except ValueError as error:
+        raise BadParameter(str(error)) from None
+    options = ChangeOptions(wait, _seconds(timeout), dry_run, output)
+    start_migration(ctx.obj, migration, options, target=target, source=source, fence_timeout=fence_timeout)
+
+
+@migrate.command("status", epilog=_EPILOG)
+def migrate_status(ctx: Context, migration: Migration, output: Format = None) -> None:
+    """Show the state of a migration and what to do next.
+
+    The exit code is 0 if the status could be read, even if the migration is blocked or aborted.
+    """
+    from kubectl_etcd.commands.migrate import show_migration
+
+    show_migration(ctx.obj, migration, output=output)
+
+
+@migrate.command("cutover", epilog=_EPILOG)
+def migrate_cutover(
+    ctx: Context,
+    migration: Migration,
+    yes: Yes = False,
+    wait: WaitByDefault = True,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Stop writes to the source, copy its data, and open the target.
+
+    The command shows the consequences and asks for confirmation. Run it again to follow a cutover that is in progress,
+    or to retry one that was aborted. Ctrl-C does not cancel the cutover.
+    """
+    from kubectl_etcd.commands.migrate import cut_over
+
+    cut_over(ctx.obj, migration, ChangeOptions(wait, _seconds(timeout), dry_run, output, yes))
+
+
+@migrate.command("cancel", epilog=_EPILOG)
+def migrate_cancel(
+    ctx: Context,
+    migration: Migration,
+    wait: WaitByDefault = True,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Cancel a cutover, so that the source accepts writes again.
+
+    No data is lost. A cutover cannot be canceled after it has reached the phase Switching.
+    """
+    from kubectl_etcd.commands.migrate import cancel_cutover
+
+    cancel_cutover(ctx.obj, migration, ChangeOptions(wait, _seconds(timeout), dry_run, output))
+
+
+@migrate.command("retire", epilog=_EPILOG)
+def migrate_retire(
+    ctx: Context,
+    binding: Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration and its ApiServerBinding.")],
+    yes: Yes = False,
+    wait: WaitByDefault = True,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Stop the stacked etcd of a migrated kubeadm cluster.
+
+    Its data directory stays on each node. The command also works after the EtcdMigration was deleted.
+    """
+    from kubectl_etcd.commands.migrate import retire_stacked_etcd
+
+    retire_stacked_etcd(ctx.obj, binding, ChangeOptions(wait, _seconds(timeout), dry_run, output, yes))

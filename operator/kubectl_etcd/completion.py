@@ -18,12 +18,15 @@ COMPLETE_FILES = ":0"
 NO_FILES = ":4"
 _TIMEOUT_SECONDS = 3
 
-_FILE_PARAMETERS = ("file", "directory", "store", "kubeconfig")
+_FILE_PARAMETERS = ("file", "directory", "store", "kubeconfig", "cacert", "cert", "key", "kubeadm_kubeconfig")
 #: The resource whose names are the values of a parameter.
 _RESOURCES = {
     "name": f"etcdclusters.{GROUP}",
     "backup": f"etcdbackups.{GROUP}",
     "schedule": f"etcdbackupschedules.{GROUP}",
+    "target": f"etcdclusters.{GROUP}",
+    "migration": f"etcdmigrations.{GROUP}",
+    "binding": f"apiserverbindings.{GROUP}",
     "claim": "persistentvolumeclaims",
     "namespace": "namespaces",
     "operator_namespace": "namespaces",
@@ -60,6 +63,9 @@ def _candidates(kubectl: Kubectl, words: Sequence[str], *, is_flag: bool) -> lis
     root = get_command(app)
     assert isinstance(root, TyperGroup)
     command = root.commands.get(words[0], root) if words else root
+    if command is not root and isinstance(command, TyperGroup):
+        words = words[1:]
+        command = command.commands.get(words[0], command) if words else command
     parameters = [*command.params, *root.params]
     options = {
         flag: option
@@ -69,8 +75,8 @@ def _candidates(kubectl: Kubectl, words: Sequence[str], *, is_flag: bool) -> lis
     }
     if is_flag:
         return [f"{flag}\t{option.help}" for flag, option in options.items()]
-    if not words:
-        return [f"{name}\t{child.get_short_help_str(80)}" for name, child in root.commands.items()]
+    if not words and isinstance(command, TyperGroup):
+        return [f"{name}\t{child.get_short_help_str(80)}" for name, child in command.commands.items()]
 
     value_flags = {flag for flag, option in options.items() if not option.is_flag}
     given = [word for previous, word in pairwise(words) if previous not in value_flags and not word.startswith("-")]

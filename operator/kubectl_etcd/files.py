@@ -1,12 +1,18 @@
-"""Writes local files that can contain keys or etcd data."""
+"""Reads and writes local files that can contain keys or etcd data."""
 
+import hashlib
 import os
+import re
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, Literal
 
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+from etcd_operator.core.snapshot.formats import unpack_database
+
+from etcd_operator.core.helper.protocol import ErrorCode
 from kubectl_etcd.errors import CommandError
 
 
@@ -35,3 +41,39 @@ def private_file(path: Path, *, force: bool) -> Iterator[BinaryIO]:
         partial.replace(path)
     finally:
         partial.unlink(missing_ok=True)
+
+
+def read_pem(path: Path, kind: Literal["CERTIFICATE", "PRIVATE KEY"], *, flag: str) -> bytes:
+    """Return the content of a PEM file. Raises `CommandError` unless it has an unencrypted block of this kind."""
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise CommandError(f"Cannot read {flag} {path}: {error.strerror}.") from None
+    if f"{kind}-----".encode() not in content:
+        raise CommandError(f"{path} contains no {kind.lower()} in PEM format. Check the value of {flag}.")
+    if re.search(rb"BEGIN ENCRYPTED|Proc-Type: 4,ENCRYPTED", content):
+        raise CommandError(f"{path} is encrypted. Decrypt it with openssl pkey, and pass the result to {flag}.")
+    return content
+
+
+def check_snapshot(path: Path, *, sha256: str | None, allow_missing_checksum: bool) -> tuple[int, str]:
+    """Check a snapshot file as a restore does. Return its size in bytes and its SHA-256. Raises `CommandError`."""
+    if not path.is_file():
+        cause = "is not a regular file" if path.exists() else "does not exist"
+        raise CommandError(f"{path} {cause}. Pass the file that etcdctl snapshot save wrote.")
+    with path.open("rb") as file:
+        digest = hashlib.file_digest(file, "sha256").hexdigest()
+        size = file.tell()
+        if sha256 and sha256.lower() != digest:
+            raise CommandError(
+                f"{path} has the SHA-256 digest {digest}, not {sha256}. "
+                "Copy the file again. If it is compressed, pass the digest of the compressed file."
+            )
+        try:
+            for _ in unpack_database(file, allow_missing_checksum=allow_missing_checksum):
+                pass
+        except InvalidSnapshotError as error:
+            is_copy = error.code is ErrorCode.CHECKSUM_MISSING
+            remedy = " To accept the copy, pass --allow-missing-checksum." if is_copy else ""
+            raise CommandError(f"Cannot restore {path}. {error}{remedy}") from None
+    return size, digest

@@ -1,10 +1,14 @@
 """Output and confirmation. Results go to standard output. Progress, warnings and questions go to standard error."""
 
+import getpass
 import json
 import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import yaml
 from rich.console import Console, RenderableType
+from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn, TransferSpeedColumn
 
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.errors import CommandError
@@ -35,6 +39,26 @@ def serialize(document: Manifest, output: Output) -> str:
 
 def note(message: str) -> None:
     print(message, file=sys.stderr)
+
+
+@contextmanager
+def progress_bar() -> Iterator[Callable[[int, int], None]]:
+    """Yield a function that takes the completed and the total number of bytes. Only a terminal shows the bar."""
+    columns = (BarColumn(), DownloadColumn(binary_units=True), TransferSpeedColumn(), TimeRemainingColumn())
+    with Progress(*columns, console=Console(stderr=True), disable=not sys.stderr.isatty()) as progress:
+        task = progress.add_task("transfer", total=None)
+        yield lambda completed, total: progress.update(task, completed=completed, total=total)
+
+
+def read_password(user: str) -> str:
+    """Ask for a password or, without a terminal, read the first line of the input. Raises `CommandError`."""
+    if sys.stdin.isatty():
+        password = getpass.getpass(f"Password of etcd user {user}: ")
+    else:
+        password = sys.stdin.readline().rstrip("\r\n")
+    if not password:
+        raise CommandError(f"The password of {user} is empty. Enter it at the prompt, or pipe it to the command.")
+    return password
 
 
 def confirm(cluster: str) -> None:

@@ -117,7 +117,7 @@ async def test_status_and_report_name_what_is_forbidden(plugin: Plugin, make_use
     viewer = replace(plugin, kubeconfig=await make_user([rule], namespaces=[plugin.namespace]))
     output = viewer.run("status", "a")
     assert "a-client expire" in output
-    assert "pods, zones, backups, schedules, operator health (forbidden)" in output
+    assert "pods, zones, backups, schedules, migrations, operator health (forbidden)" in output
     viewer.run("report", "a", "--file", tmp_path / "report")
     with tarfile.open(tmp_path / "report") as tar:
         assert {Path(name).name for name in tar.getnames()} == {"etcdcluster.yaml", "version.yaml", "errors.txt"}

@@ -32,8 +32,8 @@ def yaml_examples(text: str) -> list[str]:
 
 def kubectl_commands(text: str, verb: str) -> Iterator[list[str]]:
     """Yield the arguments of each `kubectl VERB` in a shell block or code span, up to the next shell operator."""
-    # A span with a single argument, such as `kubectl etcd ctl`, only names a command.
-    spans = re.findall(rf"`(kubectl {verb} [^`\s]+ [^`\n]+)`", text)
+    # A span with a single argument, such as `kubectl etcd ctl`, only names a command. So does `migrate start`.
+    spans = re.findall(rf"`(kubectl {verb} (?!migrate \w+`)[^`\s]+ [^`\n]+)`", text)
     for block in [*code_blocks(text, *_SHELLS), *spans]:
         script = block.replace("\\\n", " ")
         # A command ends with its line, unless the line break is quoted.

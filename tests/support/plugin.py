@@ -5,6 +5,7 @@ from typing import Any
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.core.kube.names import REVISION, SERVING_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
@@ -64,6 +65,35 @@ def backup(name: str, *, age: float = 1, labels: Manifest | None = None, of: str
             "metadata": {"name": name, "namespace": "team", "labels": labels or {}},
             "spec": {"clusterRef": {"name": of}, "store": {"volume": {"claimName": name}}},
             "status": {"phase": "Completed", "startedAt": days(-age), "revision": 7, "size": "20Ki", **status},
+        }
+    )
+
+
+def ready_migration_status() -> Manifest:
+    source = {"clusterID": "c1", "version": "3.5.21", "members": 3, "size": "48Mi", "keys": 700, "revision": 900}
+    return {
+        "observedGeneration": 1,
+        "phase": "ReadyForCutover",
+        "message": "The checks passed.",
+        "source": {**source, "leases": 2, "authEnabled": False, "checkedAt": days(0)},
+        "estimatedDowntime": "25s",
+        "cutoverAllowed": True,
+    }
+
+
+def attempt(id_: str, *, abort: str = "") -> Manifest:
+    record: Manifest = {"id": id_, "fenceID": "fe9ce00000000001", "targetUID": "u", "targetClusterID": "c2"}
+    return record | ({"abort": {"reason": "DeadlineExceeded", "message": abort}} if abort else {})
+
+
+def migration(spec: Manifest | None = None, **status: Any) -> EtcdMigration:
+    """Build a migration into cluster `a` that is ready for its cutover."""
+    defaults = {"source": {"endpoints": ["https://192.0.2.1:2379"]}, "clusterRef": {"name": "a"}}
+    return EtcdMigration.model_validate(
+        {
+            "metadata": {"name": "m", "namespace": "team", "generation": 1},
+            "spec": defaults | (spec or {}),
+            "status": ready_migration_status() | status,
         }
     )
 

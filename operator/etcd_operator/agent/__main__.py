@@ -36,6 +36,11 @@ def _build_parser() -> argparse.ArgumentParser:
     add("remove", "backup.remove:main", "Delete a backup from its store.")
     add("relay", "restore.relay:main", "Serve a backup from a volume to staging pods.")
 
+    receive = add("receive", "restore.receive:main", "Store a file that is sent to standard input.")
+    receive.add_argument("path", type=Path, help="Destination of the file.")
+    receive.add_argument("--size", type=int, required=True, help="Size of the file in bytes.")
+    receive.add_argument("--sha256", required=True, help="Expected SHA-256 digest.")
+
     fetch = add("fetch", "restore.fetch:main", "Download a backup for a test restore.")
     fetch.add_argument("path", type=Path, help="Destination of the snapshot.")
     compare = add("compare", "backup.compare:main", "Compare a test restore with the backup's manifest.")

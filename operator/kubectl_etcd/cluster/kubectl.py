@@ -7,11 +7,12 @@ The plugin never handles Kubernetes credentials.
 import json
 import re
 import shlex
+import signal
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from etcd_operator.core.kube.names import Manifest
@@ -20,6 +21,9 @@ from kubectl_etcd.model.arguments import format_flags
 
 #: Log lines of kubectl and etcdctl, and other lines that do not describe the failure.
 _NOISE = re.compile(r'[IWEF]\d{4} |\{"level"|Warning: |command terminated with exit code')
+
+#: After the last block of `stream`, buffers on the way can still hold several megabytes.
+_DRAIN_TIMEOUT_FACTOR = 10
 
 
 class KubectlError(CommandError):
@@ -31,7 +35,9 @@ class KubectlError(CommandError):
         if match := re.match(r"Error from server \((\w+)\): ", message):
             self.reason = match[1]
             message = message[match.end() :]
-        if 'have a resource type "etcd' in message:
+        if 'have a resource type "etcdmigrations"' in message:
+            message = "The CRD of EtcdMigration is not installed. Check --context, or upgrade the operator's CRDs."
+        elif 'have a resource type "etcd' in message:
             message = "The CRDs of external-etcd-operator are not installed. Check --context, or install the operator."
         message = message.removeprefix("error: ").removeprefix('error when creating "STDIN": ')
         super().__init__(message or "kubectl ended without a result.")
@@ -40,6 +46,17 @@ class KubectlError(CommandError):
 def selector(labels: Mapping[str, str]) -> str:
     """Return the kubectl flag that selects objects with all of the labels."""
     return "--selector=" + ",".join(f"{key}={value}" for key, value in labels.items())
+
+
+@contextmanager
+def _kill_after(process: subprocess.Popen[bytes], seconds: float) -> Iterator[None]:
+    """Kill the process if the block takes longer than `seconds`."""
+    deadline = threading.Timer(seconds, process.kill)
+    deadline.start()
+    try:
+        yield
+    finally:
+        deadline.cancel()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -86,6 +103,37 @@ class Kubectl:
         if result.returncode:
             raise KubectlError(result.stderr)
         return result.stdout
+
+    def stream(self, *arguments: str, blocks: Iterable[bytes]) -> tuple[str, KubectlError]:
+        """Run kubectl with the blocks as its standard input. `timeout` applies to each block.
+
+        Returns:
+            The standard output, whatever the exit code, and the error to report if the output is incomplete.
+        """
+        with (
+            tempfile.TemporaryFile("w+", errors="replace") as output,
+            tempfile.TemporaryFile("w+", errors="replace") as errors,
+            subprocess.Popen(self.command(*arguments), stdin=subprocess.PIPE, stdout=output, stderr=errors) as process,
+        ):
+            assert process.stdin is not None
+            try:
+                with suppress(BrokenPipeError):  # kubectl has exited, and its output says why.
+                    for block in blocks:
+                        with _kill_after(process, self.timeout):
+                            process.stdin.write(block)
+                            process.stdin.flush()
+                    process.stdin.close()
+                with _kill_after(process, self.timeout * _DRAIN_TIMEOUT_FACTOR):
+                    process.wait()
+            finally:
+                process.kill()
+                with suppress(BrokenPipeError):
+                    process.stdin.close()
+            output.seek(0)
+            errors.seek(0)
+            if process.returncode == -signal.SIGKILL:
+                return output.read(), KubectlError("The transfer stalled. Try again, or increase --request-timeout.")
+            return output.read(), KubectlError(errors.read())
 
     def manifest(self, *arguments: str, body: Manifest | None = None) -> Manifest:
         """Return the object that a command prints, or {} if it prints nothing. `body` is its standard input."""

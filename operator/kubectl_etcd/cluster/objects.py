@@ -7,6 +7,7 @@ from pydantic import ValidationError
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.model import TLSIdentity
@@ -16,7 +17,7 @@ from kubectl_etcd.cluster.kubectl import Kubectl, selector
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.members import has_client_tls, names_of
 
-Resource = EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | ApiServerBinding
+Resource = EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdMigration | ApiServerBinding
 R = TypeVar("R", bound=Resource)
 
 OPERATOR_SELECTOR = selector({"app.kubernetes.io/name": MANAGER})
@@ -55,7 +56,7 @@ def list_all(kubectl: Kubectl, kind: type[R], *, all_namespaces: bool = False) -
 
 
 def manifests_for(kubectl: Kubectl, kind: type[R], cluster: str) -> list[Manifest]:
-    """Return the backups, schedules or restores that refer to the cluster."""
+    """Return the backups, schedules, restores or migrations that refer to the cluster."""
     return [
         raw
         for raw in kubectl.items(resource_name(kind))

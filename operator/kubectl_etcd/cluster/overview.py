@@ -8,6 +8,7 @@ from typing import TypeVar
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.views import KubeObject, Workload
 from kubectl_etcd.cluster import objects
@@ -26,6 +27,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         zones = pool.submit(_zones, kubectl, cluster)
         backups = pool.submit(objects.list_for, kubectl, EtcdBackup, name)
         schedules = pool.submit(objects.list_for, kubectl, EtcdBackupSchedule, name)
+        migrations = pool.submit(objects.list_for, kubectl, EtcdMigration, name)
         operators = pool.submit(_operators, kubectl)
         namespaces = sorted({cluster.metadata.namespace, *cluster.spec.access.binding_namespaces})
         reads = {namespace: pool.submit(_bindings, kubectl, cluster, namespace) for namespace in namespaces}
@@ -39,6 +41,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         zones=_optional("zones", zones.result, unreadable),
         backups=_optional("backups", backups.result, unreadable),
         schedules=_optional("schedules", schedules.result, unreadable),
+        migrations=_optional("migrations", migrations.result, unreadable),
         bindings=None if None in groups and not bindings else bindings,
         operators=_optional("operator health", operators.result, unreadable),
         unreadable=unreadable,

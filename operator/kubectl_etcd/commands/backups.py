@@ -78,7 +78,7 @@ def create_backup(
     spec: Manifest = {"store": store, "verify": verify}
     if encryption := choose_encryption(inherited, recipients, identity_secret, verify):
         spec["encryption"] = encryption
-    manifest = _manifest("EtcdBackup", backup_name, name, spec)
+    manifest = request_manifest("EtcdBackup", backup_name, name, spec)
     result = changes.create(kubectl, manifest, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdBackup, result, options, verb="created", check=progress.backup_progress)
 
@@ -113,25 +113,35 @@ def restore_backup(
     identity_secret: str | None,
 ) -> None:
     """Restore the EtcdBackup named `source`, or the latest one if `source` is None."""
+    cluster = get_restorable_cluster(kubectl, name)
+    backup = _choose_backup(kubectl, name, source)
+    decryption = choose_decryption(backup, identity_secret)
+    check_no_unfinished_restore(kubectl, name)
+    effects = consequences.of_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
+    changes.confirm(kubectl, cluster, effects, options)
+    spec: Manifest = {"from": {"backupRef": {"name": backup.metadata.name}}, "safetySnapshot": safety_snapshot}
+    if decryption:
+        spec["decryption"] = decryption
+    result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+
+
+def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
+    """Read a cluster. Raises `CommandError` if it cannot be restored in place."""
     cluster = changes.get_active_cluster(kubectl, name)
     if cluster.spec.storage.medium == "Memory":
         raise CommandError(
             f"EtcdCluster {name} stores its data in memory and cannot be restored in place. "
             "Create an EtcdRestore with spec.newCluster instead."
         )
-    backup = _choose_backup(kubectl, name, source)
-    decryption = choose_decryption(backup, identity_secret)
-    # Repeating the command after a timeout must not queue a second restore.
+    return cluster
+
+
+def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
+    """Raise `CommandError` during a restore, so that repeating a command after a timeout queues no second one."""
     for other in objects.list_for(kubectl, EtcdRestore, name):
         if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. Wait for it, or delete it first.")
-    effects = consequences.of_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
-    changes.confirm(kubectl, cluster, effects, options)
-    spec: Manifest = {"from": {"backupRef": {"name": backup.metadata.name}}, "safetySnapshot": safety_snapshot}
-    if decryption:
-        spec["decryption"] = decryption
-    result = changes.create(kubectl, _manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
-    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 
 def _choose_backup(kubectl: Kubectl, cluster: str, source: str | None) -> EtcdBackup:
@@ -164,7 +174,8 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
     changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)
 
 
-def _manifest(kind: str, name: str | None, cluster: str, spec: Manifest) -> Manifest:
+def request_manifest(kind: str, name: str | None, cluster: str, spec: Manifest) -> Manifest:
+    """Return an object that refers to the cluster. Its name is generated if `name` is None."""
     return {
         "apiVersion": API_VERSION,
         "kind": kind,

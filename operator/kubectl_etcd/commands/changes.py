@@ -35,13 +35,18 @@ def check_active(kubectl: Kubectl, cluster: EtcdCluster) -> None:
         raise CommandError(f"EtcdCluster {name} is {state}. First run: kubectl etcd resume {name} {scope}")
 
 
-def confirm(kubectl: Kubectl, cluster: EtcdCluster, consequences: Sequence[str], options: ChangeOptions) -> None:
-    """Show the target and the consequences. Raises `CommandError` unless the user agrees."""
-    target = f"EtcdCluster {cluster.metadata.name} in namespace {cluster.metadata.namespace}"
+def describe(kubectl: Kubectl, subject: Resource, consequences: Sequence[str]) -> None:
+    """Show the object that a command changes, and the consequences."""
+    target = f"{subject.info.kind} {subject.metadata.name} in namespace {subject.metadata.namespace}"
     context = kubectl.current_context()
     terminal.note(f"{target} (context {context}):" if context else f"{target}:")
     for consequence in consequences:
         terminal.note(f"  - {consequence}")
+
+
+def confirm(kubectl: Kubectl, cluster: EtcdCluster, consequences: Sequence[str], options: ChangeOptions) -> None:
+    """Show the target and the consequences. Raises `CommandError` unless the user agrees."""
+    describe(kubectl, cluster, consequences)
     if not options.yes and not options.dry_run:
         terminal.confirm(cluster.metadata.name)
         # kubectl reads the kubeconfig for each request, and another terminal can change it while the prompt is open.
@@ -54,6 +59,10 @@ def confirm(kubectl: Kubectl, cluster: EtcdCluster, consequences: Sequence[str],
 
 def create(kubectl: Kubectl, manifest: Manifest, *, dry_run: bool) -> Manifest:
     return kubectl.manifest("create", "--filename=-", *_write_flags(dry_run), body=manifest)
+
+
+def replace(kubectl: Kubectl, manifest: Manifest, *, dry_run: bool) -> Manifest:
+    return kubectl.manifest("replace", "--filename=-", *_write_flags(dry_run), body=manifest)
 
 
 def patch(kubectl: Kubectl, target: Resource, change: Manifest, *, dry_run: bool = False) -> Manifest:
@@ -93,23 +102,34 @@ def finish(
     *,
     verb: str,
     check: Callable[[R], Progress],
-) -> None:
-    """Print the result of `create` or `patch`. With --wait, follow the object until `check` reports the end."""
+) -> R | None:
+    """Print the result of `create` or `patch`. With --wait, follow the object until `check` reports the end.
+
+    Returns:
+        The final object, or None if the command did not wait.
+    """
     if options.dry_run:
         metadata = {key: value for key, value in result["metadata"].items() if key in _USER_METADATA}
         manifest = {key: value for key, value in result.items() if key != "status"} | {"metadata": metadata}
         print(terminal.serialize(manifest, options.output or "yaml"))
-        return
+        return None
     if not options.output:
         print(f"{result['kind'].lower()}/{result['metadata']['name']} {verb}", flush=True)
     if options.wait:
         result = wait(kubectl, kind, result, check, options.timeout_seconds)
     if options.output:
         print(terminal.serialize(result, options.output))
+    return objects.parse(kind, result) if options.wait else None
 
 
 def wait(
-    kubectl: Kubectl, kind: type[R], written: Manifest, check: Callable[[R], Progress], seconds: float
+    kubectl: Kubectl,
+    kind: type[R],
+    written: Manifest,
+    check: Callable[[R], Progress],
+    seconds: float,
+    *,
+    after_timeout: str = "The request remains active.",
 ) -> Manifest:
     """Print each change of progress and return the final object. `check` sees only statuses of the current spec.
 
@@ -137,7 +157,5 @@ def wait(
         if progress.done:
             return manifest
         if elapsed >= seconds:
-            raise CommandError(
-                f"Stopped waiting for {kind.info.kind} {name} after {seconds:g}s. The request remains active."
-            )
+            raise CommandError(f"Stopped waiting for {kind.info.kind} {name} after {seconds:g}s. {after_timeout}")
         time.sleep(min(POLL_SECONDS, seconds - elapsed))

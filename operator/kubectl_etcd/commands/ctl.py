@@ -8,8 +8,8 @@ import secrets
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from itertools import pairwise
 
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -18,6 +18,7 @@ from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
+from kubectl_etcd.commands.temporary import create_temporary
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.members import CONTAINER, candidate_pods, client_pod, etcdctl_command, has_client_tls
 
@@ -41,7 +42,10 @@ def run_etcdctl(
     command = etcdctl_command(cluster, arguments)
     if not needs_root and not separate_pod:
         return _execute(kubectl, pod.name, command)
-    with _temporary_pod(kubectl, cluster, pod) as client:
+    client = f"{name}-etcdctl-{secrets.token_hex(3)}"
+    with ExitStack() as cleanup:
+        create_temporary(cleanup, kubectl, client_pod(cluster, pod, client))
+        _wait_until_running(kubectl, client)
         return _execute(kubectl, client, command)
 
 
@@ -69,23 +73,6 @@ def _execute(kubectl: Kubectl, pod: str, command: Sequence[str]) -> int:
     return subprocess.run(kubectl.command("exec", pod, *flags, "--", *command), check=False).returncode
 
 
-@contextmanager
-def _temporary_pod(kubectl: Kubectl, cluster: EtcdCluster, member: Pod) -> Iterator[str]:
-    name = f"{cluster.metadata.name}-etcdctl-{secrets.token_hex(3)}"
-    may_exist = True
-    try:
-        try:
-            kubectl.manifest("create", "--filename=-", body=client_pod(cluster, member, name))
-        except KubectlError as error:
-            may_exist = error.reason not in ("Forbidden", "AlreadyExists")
-            raise CommandError(f"The temporary pod for etcdctl was not created: {error}") from None
-        _wait_until_running(kubectl, name)
-        yield name
-    finally:
-        if may_exist:
-            _delete_pod(kubectl, name)
-
-
 def _wait_until_running(kubectl: Kubectl, name: str) -> None:
     deadline = time.monotonic() + _POD_START_TIMEOUT_SECONDS
     while True:
@@ -98,10 +85,3 @@ def _wait_until_running(kubectl: Kubectl, name: str) -> None:
             cause = pod.status.get("message") or (state and state.reason) or pod.phase
             raise CommandError(f"The temporary pod {name} did not start on node {pod.node}: {cause}")
         time.sleep(_POD_POLL_SECONDS)
-
-
-def _delete_pod(kubectl: Kubectl, name: str) -> None:
-    try:
-        kubectl.run("delete", "pod", name, "--ignore-not-found", "--wait=false")
-    except KubectlError as error:
-        terminal.note(f"Warning: The temporary pod {name} was not deleted: {error}")

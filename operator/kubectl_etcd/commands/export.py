@@ -1,13 +1,16 @@
 """`kubectl etcd export`."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import EtcdMigration
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import check_target, private_file
 from kubectl_etcd.model.arguments import Consumer
 from kubectl_etcd.model.exports import build_export, choose_endpoints
@@ -42,6 +45,7 @@ def export_access(
         print(f"Wrote {path}")
     print(export.instructions, flush=True)
 
+    _warn_about_migrations(kubectl, name)
     if cluster.status.endpoints and cluster.status.endpoints.client in urls:
         terminal.note(f"Warning: {cluster.status.endpoints.client} is reachable only inside the Kubernetes cluster.")
     for certificate in cluster.status.certificates or ():
@@ -49,3 +53,14 @@ def export_access(
             expiry = moment(certificate.not_after, datetime.now(UTC))
             terminal.note(f"Warning: The exported certificate expires at {expiry}, and this copy is not renewed.")
             terminal.note("Export it again before then, or let an ApiServerBinding renew it.")
+
+
+def _warn_about_migrations(kubectl: Kubectl, cluster: str) -> None:
+    """Warn that the target of a migration must stay empty. The export does not require permission to list them."""
+    with suppress(CommandError):
+        for migration in objects.list_for(kubectl, EtcdMigration, cluster):
+            if migration.status.opened_at is None:
+                terminal.note(
+                    f"Warning: EtcdMigration {migration.metadata.name} has not opened this cluster yet. "
+                    "Clients that connect before then see no data, and their writes block the migration."
+                )

@@ -14,6 +14,7 @@ import yaml
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.names import CLIENT_OF, CLUSTER_LABEL, MANAGED_BY_LABEL, MANAGER, PURPOSE_LABEL, Manifest
@@ -99,6 +100,7 @@ def write_report(
         terminal.note("Collecting objects and events.")
         _add_resources(archive, cluster, namespaces)
         pods = _add_pods(archive, name, operator_namespace)
+        pods = list({pod.uid: pod for pod in (*pods, *_add_migrations(archive, name))}.values())
         archive.add_objects("nodes", partial(_nodes, kubectl, pods))
         archive.add_objects("events", partial(_events, kubectl, name, archive.object_names))
         with archive.optional("version"):
@@ -136,6 +138,20 @@ def _add_pods(archive: _Archive, cluster: str, operator_namespace: str | None) -
         ),
     }
     return [Pod(raw) for name, read in reads.items() for raw in archive.add_objects(name, read)]
+
+
+def _add_migrations(archive: _Archive, cluster: str) -> list[Pod]:
+    """Add the migrations into the cluster with their claims, and return their pods."""
+    kubectl = archive.kubectl
+    pods = []
+    for migration in archive.add_objects(
+        "etcdmigrations", partial(objects.manifests_for, kubectl, EtcdMigration, cluster)
+    ):
+        name = migration["metadata"]["name"]
+        owned = selector({MIGRATION_LABEL: name})
+        archive.add_objects(f"migration-{name}-claims", partial(kubectl.items, "persistentvolumeclaims", owned))
+        pods += archive.add_objects(f"migration-{name}-pods", partial(kubectl.items, "pods", owned))
+    return [Pod(raw) for raw in pods]
 
 
 def _nodes(kubectl: Kubectl, pods: Sequence[Pod]) -> list[Manifest]:

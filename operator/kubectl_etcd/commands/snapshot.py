@@ -2,18 +2,15 @@
 
 import asyncio
 import hashlib
-import sys
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from pathlib import Path
 from typing import BinaryIO
 
-from rich.console import Console
-from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn, TransferSpeedColumn
-
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
+from etcd_operator.core.etcd.fence import is_fence
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -32,6 +29,10 @@ def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None
             terminal.note(f"Warning: Member {source} has no leader. The snapshot may lack the latest writes.")
         if corrupt_member_ids(reports):
             terminal.note("Warning: The cluster has a CORRUPT alarm. The snapshot may contain incorrect data.")
+        if any(map(is_fence, reports[source].alarms)):
+            terminal.note(
+                "Warning: A migration has fenced the cluster. After etcdutl restores the file, disarm the alarm."
+            )
         with connect(kubectl, source, objects.client_identity(kubectl, cluster)) as endpoint:
             asyncio.run(download(snapshot(endpoint), file, stall_seconds=kubectl.timeout))
         size = Quantity.from_bytes(file.tell())
@@ -42,9 +43,7 @@ async def download(blocks: AsyncGenerator[Block, None], file: BinaryIO, *, stall
     """Write a snapshot, and verify the SHA-256 digest that etcd appends to it. Raises `CommandError`."""
     digest = hashlib.sha256()
     trailer = b""
-    columns = (BarColumn(), DownloadColumn(binary_units=True), TransferSpeedColumn(), TimeRemainingColumn())
-    with Progress(*columns, console=Console(stderr=True), disable=not sys.stderr.isatty()) as progress:
-        task = progress.add_task("snapshot", total=None)
+    with terminal.progress_bar() as update:
         async with aclosing(blocks):
             while block := await _next_block(blocks, stall_seconds):
                 data, remaining_bytes = block
@@ -52,7 +51,7 @@ async def download(blocks: AsyncGenerator[Block, None], file: BinaryIO, *, stall
                 unhashed = trailer + data
                 digest.update(unhashed[: -digest.digest_size])
                 trailer = unhashed[-digest.digest_size :]
-                progress.update(task, completed=file.tell(), total=file.tell() + remaining_bytes)
+                update(file.tell(), file.tell() + remaining_bytes)
     if digest.digest() != trailer:
         raise CommandError("The snapshot does not match its checksum and was discarded. Run the command again.")
 

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Literal
 
 Output = Literal["json", "yaml"]
@@ -23,6 +24,35 @@ class ChangeOptions:
     dry_run: bool
     output: Output | None
     yes: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SourceOptions:
+    """The flags that describe the source of a migration. Raises ValueError if they contradict each other."""
+
+    endpoints: Sequence[str]
+    cacert: Path | None = None
+    cert: Path | None = None
+    key: Path | None = None
+    tls_secret: str | None = None
+    user: str | None = None
+    password_secret: str | None = None
+    kubeadm_kubeconfig: Path | None = None
+
+    def __post_init__(self) -> None:
+        # The values are not quoted, because they may contain a password.
+        if not self.endpoints or not all(re.match("https?://[^@]+$", url) for url in self.endpoints):
+            raise ValueError("--endpoints must list URLs without credentials, such as https://10.0.0.1:2379.")
+        if self.user and ":" in self.user:
+            raise ValueError("--user takes only the name. Enter the password at the prompt, or pipe it to the command.")
+        if self.user and self.password_secret:
+            raise ValueError("Specify either --user or --password-secret.")
+        if self.tls_secret and (self.cacert or self.cert or self.key):
+            raise ValueError("Specify either --tls-secret or the files --cacert, --cert and --key.")
+        if bool(self.cert) != bool(self.key):
+            raise ValueError("Specify both --cert and --key.")
+        if self.cert and not self.cacert:
+            raise ValueError("--cert and --key require --cacert.")
 
 
 def split_global_flags(arguments: Sequence[str]) -> tuple[dict[str, str], list[str]]:

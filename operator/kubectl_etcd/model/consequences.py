@@ -2,14 +2,19 @@
 
 from collections.abc import Mapping
 from datetime import datetime
+from pathlib import PurePath
 
 from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.units import Quantity
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.backups import taken_at
 from kubectl_etcd.model.formats import moment
+from kubectl_etcd.model.uploads import Upload
 
 SINGLE_MEMBER_OUTAGE = "The cluster has one member, so it is unavailable during a restart."
 _OUTAGE = "All members stop for the switch. Clients cannot read or write during that time."
@@ -27,16 +32,35 @@ def of_restore(cluster: EtcdCluster, backup: EtcdBackup, now: datetime, *, safet
         f"All data is replaced with backup {backup.metadata.name} (revision: {status.revision}{keys}).",
         f"All writes after {moment(taken_at(backup), now)} are lost.",
         _OUTAGE,
+        _safety_snapshot(safety_snapshot),
     ]
-    if safety_snapshot:
-        lines.append("The current data is backed up first if etcd responds.")
-    else:
-        lines.append("The current data is not backed up first.")
     if backup.spec.cluster_ref.name != cluster.metadata.name:
         lines.append(f"Warning: The backup is from another EtcdCluster, {backup.spec.cluster_ref.name}.")
     if status.warning:
         lines.append(_BACKUP_WARNINGS[status.warning])
     return lines
+
+
+def of_file_restore(
+    path: PurePath, upload: Upload, *, safety_snapshot: bool, allow_missing_checksum: bool
+) -> list[str]:
+    lines = [
+        f"All data is replaced with {path} (size: {Quantity.from_bytes(upload.size)}, SHA-256: {upload.sha256}).",
+        "All writes that the file does not contain are lost. Users and roles are also replaced.",
+        _OUTAGE,
+        _safety_snapshot(safety_snapshot),
+    ]
+    if safety_snapshot:
+        lines.append("A new PersistentVolumeClaim holds the file and that backup until you delete it.")
+    if allow_missing_checksum:
+        lines.append("Warning: A copy of member/snap/db can lack the latest writes. Damage to it may go undetected.")
+    return lines
+
+
+def _safety_snapshot(is_enabled: bool) -> str:
+    if is_enabled:
+        return "The current data is backed up first if etcd responds."
+    return "The current data is not backed up first."
 
 
 def of_rollback(restore: EtcdRestore, now: datetime) -> list[str]:
@@ -46,6 +70,32 @@ def of_rollback(restore: EtcdRestore, now: datetime) -> list[str]:
         f"The cluster returns to the data that it had before EtcdRestore {restore.metadata.name}.",
         f"All writes after {start} are lost.",
         _OUTAGE,
+    ]
+
+
+def of_cutover(migration: EtcdMigration) -> list[str]:
+    spec, status = migration.spec, migration.status
+    downtime = f"about {status.estimated_downtime}" if status.estimated_downtime else "unknown"
+    lines = [
+        f"The etcd at {', '.join(spec.source.endpoints)} stops accepting writes. Its health checks fail.",
+        f"Its data is copied to this cluster, which opens after a comparison. The estimated downtime is {downtime}.",
+        f"If the cutover fails or takes more than {spec.fence_timeout}, the source accepts writes again without loss.",
+        "After this cluster has opened, the cutover cannot be undone. The source keeps its data and rejects writes.",
+    ]
+    if spec.kubeadm:
+        lines.append("The kubeadm cluster cannot change objects or start pods meanwhile. Its running pods continue.")
+        lines.append("All of its API servers restart at the same time to use this cluster.")
+    else:
+        lines.append("You must then move all clients to this cluster. The source still serves reads of outdated data.")
+    return [*lines, *(f"Warning: {finding.message}" for finding in status.warnings)]
+
+
+def of_retirement(binding: ApiServerBinding) -> list[str]:
+    nodes = ", ".join(instance.node or instance.name for instance in binding.status.instances)
+    return [
+        f"The stacked etcd stops on the control plane nodes: {nodes}.",
+        "Its manifest moves to /etc/kubernetes/external-etcd, and its data directory remains.",
+        f"The API servers continue to use EtcdCluster {binding.spec.cluster_ref.name}.",
     ]
 
 

@@ -7,8 +7,8 @@ from rich.table import Table
 from rich.text import Text
 
 _UNIT_SECONDS = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60}
-_GOOD_PHASES = ("Ready", "Completed", "Active", "Bound")
-_BAD_PHASES = ("QuorumLost", "Unavailable", "Unknown", "Blocked", "Failed", "Invalid")
+_GOOD_PHASES = ("Ready", "Completed", "Active", "Bound", "ReadyForCutover")
+_BAD_PHASES = ("QuorumLost", "Unavailable", "Unknown", "Blocked", "Failed", "Invalid", "Aborted")
 
 
 def duration(span: timedelta) -> str:

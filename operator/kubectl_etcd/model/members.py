@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import AlarmKind, MemberReport
 from etcd_operator.core.helper.settings import apply_settings, helper_settings
 from etcd_operator.core.kube.names import CLIENT_PORT, SERVING_LABEL, Manifest, Names, etcdctl_labels
@@ -56,7 +57,7 @@ def candidate_pods(cluster: EtcdCluster, pods: Sequence[Pod], member: str | None
 
 def corrupt_member_ids(reports: Mapping[str, MemberReport]) -> set[int]:
     alarms = [alarm for report in reports.values() for alarm in report.alarms]
-    return {alarm.member_id for alarm in alarms if alarm.kind is AlarmKind.CORRUPT}
+    return {alarm.member_id for alarm in alarms if alarm.kind is AlarmKind.CORRUPT and not is_fence(alarm)}
 
 
 def newest_member(reports: Mapping[str, MemberReport]) -> str:

@@ -9,6 +9,7 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.shards import DEFAULT_SHARD
 from etcd_operator.core.kube.conditions import as_json, find_condition
@@ -19,7 +20,7 @@ from kubectl_etcd.model.members import CONTAINER, is_hibernated
 
 _NORMAL_REASONS = (Reason.QUORUM_HEALTHY, Reason.RECONCILED, Reason.ALL_HEALTHY, Reason.TEMPLATES_CURRENT)
 _PHASES_IN_PROGRESS = ("Creating", "Scaling", "Updating", "Restoring", "Recovering", "Hibernating", "Resuming")
-_ALARMS = {Reason.CORRUPTION_ALARM: "CORRUPT", Reason.NO_SPACE_ALARM: "NOSPACE"}
+_ALARMS = {Reason.CORRUPTION_ALARM: "CORRUPT", Reason.FENCED: "CORRUPT (fence)", Reason.NO_SPACE_ALARM: "NOSPACE"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -35,6 +36,7 @@ class Overview:
     zones: Mapping[str, str | None] | None = None
     backups: Sequence[EtcdBackup] | None = None
     schedules: Sequence[EtcdBackupSchedule] | None = None
+    migrations: Sequence[EtcdMigration] | None = None
     bindings: Sequence[ApiServerBinding] | None = None
     operators: Sequence[Workload] | None = None
     unreadable: Mapping[str, str] = field(default_factory=dict)
@@ -138,10 +140,14 @@ def next_steps(overview: Overview) -> list[NextStep]:
         steps.append(("Start the cluster again", f"etcd resume {name}"))
     elif Reason.HIBERNATION_BLOCKED in reasons:
         steps.append(("Withdraw the request to hibernate", f"etcd resume {name}"))
+    unfinished = [entry.metadata.name for entry in overview.migrations or () if entry.status.phase != "Completed"]
+    steps += [("Inspect the migration", f"etcd migrate status {migration}") for migration in unfinished]
     if cluster.status.phase in _PHASES_IN_PROGRESS:
         steps.append(("Follow the progress", f"etcd status {name} --watch"))
     else:
         steps += _member_steps(overview)
+    if Reason.FENCED in reasons and not overview.migrations:
+        steps.append(("Find the migration that copies from this cluster", "get etcdmigrations -A"))
     if cluster.status.phase == "QuorumLost":
         steps += _quorum_loss_steps(overview)
     if alarms(overview):
@@ -191,7 +197,7 @@ def _member_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     cluster = overview.cluster
     pods = {pod.name: pod for pod in overview.pods or ()}
     for member in cluster.status.members:
-        if member.healthy or member.reason in (Reason.NO_LEADER, Reason.HIBERNATED):
+        if member.healthy or member.reason in (Reason.NO_LEADER, Reason.HIBERNATED, Reason.FENCED):
             continue
         pod = pods.get(member.name)
         if member.reason in (Reason.POD_MISSING, Reason.POD_CREATION_FAILED):
@@ -234,6 +240,7 @@ def as_document(overview: Overview) -> Manifest:
         "zones": dict(overview.zones or {}),
         "lastBackup": _summary(backup) if backup else None,
         "schedules": [_summary(schedule) for schedule in overview.schedules or ()],
+        "migrations": [_summary(migration) for migration in overview.migrations or ()],
         "bindings": [_summary(binding) for binding in overview.bindings or ()],
         "nextSteps": [asdict(step) for step in next_steps(overview)],
         "unreadable": dict(overview.unreadable),
@@ -244,6 +251,6 @@ def as_list_item(overview: Overview) -> Manifest:
     return {**_summary(overview.cluster), "stale": stale_reasons(overview), "unreadable": dict(overview.unreadable)}
 
 
-def _summary(resource: EtcdCluster | EtcdBackup | EtcdBackupSchedule | ApiServerBinding) -> Manifest:
+def _summary(resource: EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdMigration | ApiServerBinding) -> Manifest:
     metadata = resource.metadata
     return {"name": metadata.name, "namespace": metadata.namespace, "status": as_json(resource.status)}

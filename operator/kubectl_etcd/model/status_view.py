@@ -11,6 +11,7 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, MemberStatus
+from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.formats import phase_text, relative, table
@@ -47,7 +48,7 @@ def cluster_view(overview: Overview) -> Group:
         headers = ("MEMBER", "ROLE", "HEALTH", "VERSION", "DB SIZE", "IN USE", "NODE", "ZONE")
         parts += ["", table(headers, (_member_row(overview, member) for member in cluster.status.members))]
     parts += ["", table(("", ""), ((Text(f"{label}:", "bold"), value) for label, value in _facts(overview)))]
-    return Group(*parts, _SIZE_NOTE, *_steps_view(next_steps(overview)))
+    return Group(*parts, _SIZE_NOTE, *steps_view(next_steps(overview)))
 
 
 def list_view(overviews: Sequence[Overview], *, all_namespaces: bool) -> Group:
@@ -63,7 +64,7 @@ def list_view(overviews: Sequence[Overview], *, all_namespaces: bool) -> Group:
             steps.append(NextStep(f"Inspect {metadata.name}", f"kubectl etcd status {metadata.name} {overview.scope}"))
     is_sharded = any(shard_name(overview) for overview in overviews)
     columns = slice(0 if all_namespaces else 1, None if is_sharded else -1)
-    return Group(table(headers[columns], (row[columns] for row in rows)), _SIZE_NOTE, *_steps_view(steps))
+    return Group(table(headers[columns], (row[columns] for row in rows)), _SIZE_NOTE, *steps_view(steps))
 
 
 def _phase(overview: Overview) -> Text:
@@ -73,7 +74,7 @@ def _phase(overview: Overview) -> Text:
     return Text(f"{phase} (stale)", "bold yellow") if stale_reasons(overview) else phase
 
 
-def _steps_view(steps: Sequence[NextStep]) -> Iterator[Text]:
+def steps_view(steps: Sequence[NextStep]) -> Iterator[Text]:
     if steps:
         yield Text("\nNext steps:", "bold")
     for step in steps:
@@ -111,6 +112,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
         yield "Failed backup", _related(backup)
     for schedule in overview.schedules or ():
         yield "Schedule", _related(schedule)
+    for migration in overview.migrations or ():
+        yield "Migration", _related(migration)
     for binding in overview.bindings or ():
         yield "Binding", Text(f"{binding.metadata.namespace}/") + _related(binding)
     if not overview.bindings:
@@ -217,8 +220,8 @@ def _last_backup(overview: Overview) -> Text:
     return Text(", ".join(str(detail) for detail in details if detail))
 
 
-def _related(resource: EtcdBackup | EtcdBackupSchedule | ApiServerBinding) -> Text:
+def _related(resource: EtcdBackup | EtcdBackupSchedule | EtcdMigration | ApiServerBinding) -> Text:
     text = Text(f"{resource.metadata.name}, ") + phase_text(resource.status.phase)
-    if resource.status.message and resource.status.phase not in ("Active", "Bound"):
+    if resource.status.message and resource.status.phase not in ("Active", "Bound", "Completed"):
         text.append(f": {resource.status.message}")
     return text

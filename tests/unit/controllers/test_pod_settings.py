@@ -9,6 +9,7 @@ import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.cluster.status import AgentStatus
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.backup.resources import (
@@ -32,6 +33,7 @@ from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import Connection, CopyTask, MigrationTask, VerifyTask
 from kubectl_etcd.model.members import client_pod
+from kubectl_etcd.model.uploads import Upload, upload_pod
 from support import backups
 from support.builders import live, make_state, observation
 
@@ -100,6 +102,9 @@ OTHER_HELPERS: dict[str, Builder] = {
     "relay": lambda desired: relay_pod(desired, LOCATION, image="i", directory_id="d"),
     "migration copy": lambda desired: migration_pod(desired, COPY),
     "migration verify": lambda desired: migration_pod(desired, VERIFY),
+    "upload": lambda desired: upload_pod(
+        cluster_of(desired), Upload(name="u", size=1, sha256="0"), AgentStatus(image="i")
+    ),
 }
 HELPERS = {**VOLUME_HELPERS, **OTHER_HELPERS, "etcdctl": etcdctl_pod}
 PODS: dict[str, Builder] = {

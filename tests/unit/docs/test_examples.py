@@ -29,12 +29,19 @@ spec: {}
 """
 
 
+def disable_callbacks(group: TyperGroup) -> None:
+    group.callback = None
+    for command in group.commands.values():
+        command.callback = None
+        if isinstance(command, TyperGroup):
+            disable_callbacks(command)
+
+
 def parse(arguments: list[str]) -> None:
     """Run the real parser without running the command."""
     group = get_command(app)
     assert isinstance(group, TyperGroup)
-    for command in (group, *group.commands.values()):
-        command.callback = None
+    disable_callbacks(group)
     flags, others = split_global_flags(arguments)
     group.main([*format_flags(flags), *others], standalone_mode=False)
 

@@ -146,6 +146,15 @@ class ClientCARotation(ApiModel):
     """Whether the rotation continues without those API servers."""
 
 
+class AgentStatus(ApiModel):
+    """The image of helper pods. The kubectl plugin uses it to upload a snapshot."""
+
+    image: LongText
+    """Name of the image."""
+    pull_secrets: Annotated[tuple[ShortText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
+    """Names of the pull secrets that the operator adds to helper pods."""
+
+
 class EtcdClusterStatus(ApiModel):
     """Observed state of the etcd cluster."""
 
@@ -202,6 +211,8 @@ class EtcdClusterStatus(ApiModel):
     """Spec changes that are not applied yet, each with the reason."""
     operator_rollout: OperatorRollout | None = None
     """The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports its state."""
+    agent: AgentStatus | None = None
+    """The image of helper pods. Omitted if the operator cannot determine it."""
     bootstrap: Bootstrap | None = None
     """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""
     defragmentation: DefragmentationStatus | None = None

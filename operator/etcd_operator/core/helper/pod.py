@@ -16,6 +16,8 @@ from etcd_operator.core.kube.names import (
 from etcd_operator.core.kube.pod_security import restricted_container
 from etcd_operator.core.kube.views import KubeObject
 
+AGENT_COMMAND = ("python3", "-m", "etcd_operator.agent")
+
 
 class Purpose(StrEnum):
     """The values of `PURPOSE_LABEL`. Each comment gives the content of the pod's `TASK_ANNOTATION`."""
@@ -32,6 +34,7 @@ class Purpose(StrEnum):
     RECOVERY = "recovery"  # An identifier of the quorum recovery and its stage.
     RELAY = "relay"  # The ID of the data directory being staged.
     RESTORE = "restore"  # The ID of the data directory being staged, and the UID of the claim.
+    UPLOAD = "upload"  # The SHA-256 digest of the file that the kubectl plugin uploads.
 
 
 def purpose_labels(purpose: Purpose) -> dict[str, str]:
@@ -90,7 +93,7 @@ def helper_container(name: str, image: str, command: Sequence[str], **fields: An
 
 def agent_container(name: str, image: str, arguments: Sequence[str], **fields: Any) -> Manifest:
     """Build a container that runs the agent. `arguments` starts with the subcommand."""
-    return helper_container(name, image, ["python3", "-m", "etcd_operator.agent", *arguments], **fields)
+    return helper_container(name, image, [*AGENT_COMMAND, *arguments], **fields)
 
 
 def loopback_tls(folder: str) -> tuple[str, ...]:

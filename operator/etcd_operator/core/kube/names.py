@@ -10,6 +10,8 @@ Manifest = dict[str, Any]
 
 GROUP = "externaletcd.io"
 MANAGER = "external-etcd-operator"
+#: The value of MANAGED_BY_LABEL on the objects that the kubectl plugin creates.
+PLUGIN_MANAGER = "kubectl-etcd"
 
 #: On every object and pod: the EtcdCluster that it belongs to.
 CLUSTER_LABEL = f"{GROUP}/cluster"
@@ -407,7 +409,7 @@ def proxy_selector(cluster: str) -> dict[str, str]:
 
 def etcdctl_labels(cluster: str) -> dict[str, str]:
     """Return the labels of the pods in which the kubectl plugin runs etcdctl."""
-    return {"app.kubernetes.io/name": "etcdctl", MANAGED_BY_LABEL: "kubectl-etcd", CLIENT_OF: cluster}
+    return {"app.kubernetes.io/name": "etcdctl", MANAGED_BY_LABEL: PLUGIN_MANAGER, CLIENT_OF: cluster}
 
 
 def object_labels(cluster: str) -> dict[str, str]:

@@ -16,14 +16,14 @@ from etcd_operator.controllers.cluster.observe.consumers import read_consumers
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects, PreviousRead
-from etcd_operator.controllers.cluster.observe.restore import RestoreObserver, has_active_restore
+from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_scheduling
 from etcd_operator.controllers.cluster.state.observation import Node, Observation, Placement
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
-from etcd_operator.core.kube.names import OLD_DATA, Manifest
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Context
 
 
@@ -44,6 +44,7 @@ class Observer:
         self._clock = context.clock
         self._new_id = context.new_id
         self._images = context.agent_image
+        self._pull_secrets = context.settings.agent_pull_secrets
         self._namespace = context.settings.pod_namespace
         self._metrics_namespaces = context.settings.metrics_namespaces
         self._watch_namespaces = context.settings.watch_namespaces
@@ -134,7 +135,8 @@ class Observer:
             bound_etcd_urls=server_urls,
             operator_namespace=self._namespace,
             metrics_namespaces=self._metrics_namespaces,
-            agent_image=await self._images.name() if _needs_agent(live) else "",
+            agent_image=await self._images.name(),
+            agent_pull_secrets=self._pull_secrets,
             is_backup_running=await is_backup_running(self._cache, live.names),
             backup=backup,
             backup_problem=backup_problem,
@@ -215,10 +217,3 @@ class Observer:
         if not members or (access.member_exposure == "NodePort" and members <= objects.pods.keys()):
             return None
         return await bindings.list_etcd_server_urls(self._cache, self._watch_namespaces, live.raw, refresh=refresh)
-
-
-def _needs_agent(live: ObservedObjects) -> bool:
-    """Whether the agent image may be needed to delete old data, recover quorum, or restore."""
-    old_data = any(claim.annotations.get(OLD_DATA) for claim in live.objects.claims.values())
-    quorum_lost = live.cluster.status.quorum_lost is not None
-    return old_data or quorum_lost or has_active_restore(live.cluster, live.objects)

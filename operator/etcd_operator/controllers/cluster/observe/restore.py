@@ -16,18 +16,10 @@ from etcd_operator.controllers.cluster.state.records.cluster import read_cluster
 from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
-from etcd_operator.core.kube.names import RESTORE
 from etcd_operator.core.problem import Problem
 
 #: How long one reconcile waits for the hash comparison.
 HASH_WAIT_SECONDS = 1.0
-
-
-def has_active_restore(cluster: EtcdCluster, objects: Objects) -> bool:
-    """Whether a restore is requested or in progress."""
-    bootstraps_from_backup = cluster.status.bootstrap is None and cluster.spec.bootstrap.from_ is not None
-    recorded = any(record.restore for record in _cluster_records(objects))
-    return bootstraps_from_backup or recorded or RESTORE in cluster.metadata.annotations
 
 
 def _cluster_records(objects: Objects) -> list[ClusterRecord]:

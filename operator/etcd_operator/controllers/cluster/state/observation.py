@@ -267,8 +267,9 @@ class Observation:
     #: etcd's users and roles, or why they could not be read. Both are `None` without access control or a quorum.
     auth: AuthStore | None = None
     auth_error: EtcdError | None = None
-    #: The image of `etcd_operator.agent`, or "" if it is unknown or not needed.
+    #: The image of `etcd_operator.agent`, or "" if it is unknown.
     agent_image: str = ""
+    agent_pull_secrets: tuple[str, ...] = ()
     #: A random ID for a new data directory. The observer generates it, so that planning is deterministic.
     fresh_directory_id: str
     #: Random credentials for the proxy, in case new ones are needed.

@@ -14,6 +14,7 @@ from etcd_operator.api.cluster.recovery import RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import (
     DB_SIZE_TOLERANCE,
+    AgentStatus,
     Bootstrap,
     CertificateStatus,
     Endpoints,
@@ -97,6 +98,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         access_control=access_control_status(state),
         pending_changes=pending_changes(state, findings),
         operator_rollout=operator_rollout,
+        agent=_agent(state),
         bootstrap=_bootstrap(state, findings),
         defragmentation=None if findings.defragmentation == DefragmentationStatus() else findings.defragmentation,
         resumed_at=_resumed_at(state, available),
@@ -144,6 +146,11 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
     if state.is_blocked(Scope.EVERYTHING):
         frozen += ["bootstrap", "cluster_id", "endpoints", "quorum_lost"]
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
+
+
+def _agent(state: ClusterState) -> AgentStatus | None:
+    image = state.observed.agent_image
+    return AgentStatus(image=image, pull_secrets=state.observed.agent_pull_secrets) if image else None
 
 
 def _resumed_at(state: ClusterState, available: ConditionState) -> datetime | None:

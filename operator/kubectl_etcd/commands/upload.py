@@ -1,0 +1,176 @@
+"""`kubectl etcd restore --from-file`.
+
+The file goes to a new claim, through the standard input of an agent in a temporary pod. The EtcdRestore is created only
+after the agent has confirmed the file's digest. Any failure before that deletes the claim.
+"""
+
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
+from etcd_operator.api.units import Quantity
+from etcd_operator.core.helper.protocol import Failed, parse_result
+from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import sentences
+from kubectl_etcd import terminal
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
+from kubectl_etcd.commands import changes
+from kubectl_etcd.commands.backups import check_no_unfinished_restore, get_restorable_cluster, request_manifest
+from kubectl_etcd.commands.temporary import create_temporary, delete_temporary
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import check_snapshot
+from kubectl_etcd.model import consequences, progress
+from kubectl_etcd.model.arguments import ChangeOptions
+from kubectl_etcd.model.backups import generated_name
+from kubectl_etcd.model.uploads import (
+    UPLOAD_CONTAINER,
+    Upload,
+    is_claim_unneeded,
+    receive_command,
+    restore_source,
+    upload_claim,
+    upload_pod,
+)
+
+#: Includes the time to provision the volume and to pull the image.
+POD_START_TIMEOUT_SECONDS = 300
+_BLOCK_BYTES = 256 << 10
+
+
+def restore_file(
+    kubectl: Kubectl,
+    name: str,
+    options: ChangeOptions,
+    *,
+    path: Path,
+    sha256: str | None,
+    allow_missing_checksum: bool,
+    restore_name: str | None,
+    safety_snapshot: bool,
+    identity_secret: str | None,
+) -> None:
+    cluster = get_restorable_cluster(kubectl, name)
+    if cluster.status.agent is None:
+        raise CommandError(
+            f"EtcdCluster {name} has no status.agent, which names the image of the upload pod. "
+            "Check that the operator is running and has the version of this plugin."
+        )
+    check_no_unfinished_restore(kubectl, name)
+    size, digest = check_snapshot(path, sha256=sha256, allow_missing_checksum=allow_missing_checksum)
+    restore_name = restore_name or generated_name(name, datetime.now(UTC))
+    upload = Upload(name=f"{restore_name}-upload-{secrets.token_hex(3)}", size=size, sha256=digest)
+    source = restore_source(upload, allow_missing_checksum=allow_missing_checksum)
+    spec: Manifest = {"from": source, "safetySnapshot": safety_snapshot}
+    if identity_secret:
+        spec["decryption"] = {"identityRef": {"name": identity_secret}}
+    manifest = request_manifest("EtcdRestore", restore_name, name, spec)
+    # A request that the API server rejects must fail before the upload.
+    result = changes.create(kubectl, manifest, dry_run=True)
+    effects = consequences.of_file_restore(
+        path, upload, safety_snapshot=safety_snapshot, allow_missing_checksum=allow_missing_checksum
+    )
+    changes.confirm(kubectl, cluster, effects, options)
+    if options.dry_run:
+        changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+        return
+
+    with ExitStack() as claim_cleanup:
+        terminal.note(f"Creating PersistentVolumeClaim and Pod {upload.name} for the upload.")
+        create_temporary(claim_cleanup, kubectl, upload_claim(cluster, upload, safety_snapshot=safety_snapshot))
+        with ExitStack() as pod_cleanup:
+            create_temporary(pod_cleanup, kubectl, upload_pod(cluster, upload, cluster.status.agent))
+            _wait_until_running(kubectl, upload.name)
+            _send(kubectl, path, upload)
+        _check_unchanged(kubectl, cluster)
+        # A request that times out can still create the EtcdRestore, which then needs the claim.
+        claim_cleanup.pop_all()
+    _restore(kubectl, manifest, upload, options, namespace=cluster.metadata.namespace)
+
+
+def _wait_until_running(kubectl: Kubectl, name: str) -> None:
+    deadline = time.monotonic() + POD_START_TIMEOUT_SECONDS
+    reported = ""
+    while True:
+        pod = Pod(kubectl.manifest("get", "pod", name))
+        if pod.container(UPLOAD_CONTAINER).running:
+            return
+        status = helper_status(pod)
+        message = getattr(status, "message", "")
+        if isinstance(status, Failed) or time.monotonic() > deadline:
+            summary = f"No restore was started, because Pod {name} did not start."
+            raise CommandError(sentences(summary, message, *_warnings(kubectl, name)))
+        if message and message != reported:
+            terminal.note(f"Waiting for the pod. {message}")
+            reported = message
+        time.sleep(changes.POLL_SECONDS)
+
+
+def _warnings(kubectl: Kubectl, name: str) -> list[str]:
+    """Return the warning events of the pod and the claim. Only they report problems with the volume."""
+    with suppress(KubectlError):
+        events = kubectl.items("events", f"--field-selector=involvedObject.name={name},type=Warning")
+        return [event.get("message", "") for event in events]
+    return []
+
+
+def _send(kubectl: Kubectl, path: Path, upload: Upload) -> None:
+    """Raise `CommandError` unless the agent confirms the file. kubectl can exit with 0 after it lost the connection."""
+    command = ["exec", upload.name, f"--container={UPLOAD_CONTAINER}", "--stdin", "--", *receive_command(upload)]
+    with path.open("rb") as file, terminal.progress_bar() as update:
+
+        def blocks() -> Iterator[bytes]:
+            for block in iter(partial(file.read, _BLOCK_BYTES), b""):
+                yield block
+                update(file.tell(), upload.size)
+
+        output, failure = kubectl.stream(*command, blocks=blocks())
+    result = parse_result(output.partition("\n")[0])
+    if result is None or isinstance(result, Failed):
+        cause = result.message if result else str(failure)
+        raise CommandError(f"No restore was started, because the upload failed. {cause}")
+    terminal.note(f"Uploaded {path} ({Quantity.from_bytes(upload.size)}). The copy has the same SHA-256 digest.")
+
+
+def _check_unchanged(kubectl: Kubectl, cluster: EtcdCluster) -> None:
+    """Repeat the checks, because an upload can take hours."""
+    name = cluster.metadata.name
+    if get_restorable_cluster(kubectl, name).metadata.uid != cluster.metadata.uid:
+        raise CommandError(
+            f"No restore was started, because {name} now refers to another EtcdCluster. "
+            "Check the current context and namespace, then run the command again."
+        )
+    check_no_unfinished_restore(kubectl, name)
+
+
+def _restore(kubectl: Kubectl, manifest: Manifest, upload: Upload, options: ChangeOptions, *, namespace: str) -> None:
+    """Create the EtcdRestore. Delete the claim if it is known to be unneeded, and otherwise say how to delete it."""
+    name = manifest["metadata"]["name"]
+    last_seen: EtcdRestore | None = None
+
+    def check(restore: EtcdRestore) -> progress.Progress:
+        nonlocal last_seen
+        last_seen = restore
+        return progress.restore_progress(restore)
+
+    try:
+        result = changes.create(kubectl, manifest, dry_run=False)
+        changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=check)
+    finally:
+        if last_seen and is_claim_unneeded(last_seen):
+            terminal.note(f"Deleting PersistentVolumeClaim {upload.name}, which holds no safety snapshot.")
+            delete_temporary(kubectl, "PersistentVolumeClaim", upload.name)
+        else:
+            scope = kubectl.scope(namespace)
+            terminal.note(f"PersistentVolumeClaim {upload.name} keeps the uploaded file and any safety snapshot.")
+            terminal.note(f"When EtcdRestore {name} has finished and you need neither, run:")
+            if manifest["spec"]["safetySnapshot"]:
+                terminal.note(f"  kubectl delete etcdbackups -l {SAFETY_SNAPSHOT_LABEL}={name} {scope}")
+            terminal.note(f"  kubectl delete pvc {upload.name} {scope}")

@@ -1,0 +1,134 @@
+"""Builds the objects of a migration, and decides when its commands stop waiting."""
+
+import base64
+from collections.abc import Mapping
+from typing import Literal
+
+from etcd_operator.api.base import API_VERSION
+from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
+from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
+from etcd_operator.core.problem import sentences
+from kubectl_etcd.model.arguments import SourceOptions
+from kubectl_etcd.model.progress import WAITING_FOR_OPERATOR, OperationError, Progress
+
+SecretRole = Literal["source-tls", "source-password", "kubeconfig"]
+
+
+def secret_name(migration: str, role: SecretRole) -> str:
+    return f"{migration}-{role}"
+
+
+def secret_labels(migration: str) -> dict[str, str]:
+    return {MANAGED_BY_LABEL: PLUGIN_MANAGER, MIGRATION_LABEL: migration}
+
+
+def secret_manifest(migration: str, role: SecretRole, data: Mapping[str, bytes]) -> Manifest:
+    """Return a Secret without an owner.
+
+    The binding needs the kubeconfig after the migration. The source's credentials lift the fence while the migration is
+    being deleted, and a foreground deletion would remove its dependents first.
+    """
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": secret_name(migration, role), "labels": secret_labels(migration)},
+        "type": "kubernetes.io/basic-auth" if role == "source-password" else "Opaque",
+        "data": {key: base64.b64encode(value).decode() for key, value in data.items()},
+    }
+
+
+def migration_manifest(name: str, target: str, source: SourceOptions, fence_timeout: str | None) -> Manifest:
+    spec: Manifest = {"source": {"endpoints": list(source.endpoints)}, "clusterRef": {"name": target}}
+    if source.tls_secret or source.cacert:
+        spec["source"]["tlsRef"] = {"name": source.tls_secret or secret_name(name, "source-tls")}
+    if source.password_secret or source.user:
+        spec["source"]["passwordRef"] = {"name": source.password_secret or secret_name(name, "source-password")}
+    if source.kubeadm_kubeconfig:
+        spec["kubeadm"] = {"kubeconfigRef": {"name": secret_name(name, "kubeconfig")}}
+    if fence_timeout:
+        spec["fenceTimeout"] = fence_timeout
+    return {"apiVersion": API_VERSION, "kind": "EtcdMigration", "metadata": {"name": name}, "spec": spec}
+
+
+def is_current(migration: EtcdMigration) -> bool:
+    """Whether the operator has processed the current spec."""
+    return migration.status.observed_generation == migration.metadata.generation
+
+
+def is_cutover_requested(migration: EtcdMigration) -> bool:
+    """Whether a cutover runs, has completed, or starts without another request. spec.cutover alone does not tell."""
+    status = migration.status
+    is_accepted = bool(status.cutover_allowed) or status.phase in (*CANCELABLE_PHASES, *COMMITTED_PHASES)
+    return migration.spec.cutover and is_accepted
+
+
+def _describe(migration: EtcdMigration) -> str:
+    return f"{migration.status.phase}: {migration.status.message}"
+
+
+def preflight_progress(migration: EtcdMigration) -> Progress:
+    """Wait for the checks to end. The report has the details of the result."""
+    phase = migration.status.phase
+    if phase in (None, "Checking"):
+        return Progress(_describe(migration))
+    return Progress(str(phase), done=True)
+
+
+def check_not_blocked(migration: EtcdMigration) -> None:
+    """Raise `OperationError` with the blockers, if the preflight check found any."""
+    if migration.status.phase == "Blocked":
+        causes = [finding.message for finding in migration.status.blockers] or [migration.status.message or ""]
+        raise OperationError(sentences(f"EtcdMigration {migration.metadata.name} is blocked.", *causes))
+
+
+def reset_progress(migration: EtcdMigration) -> Progress:
+    """Wait until the operator has seen spec.cutover set to false, and accepts another request."""
+    check_not_blocked(migration)
+    status = migration.status
+    is_ready = bool(status.cutover_allowed) and status.phase in ("ReadyForCutover", "Aborted")
+    return Progress("The cutover can start again." if is_ready else _describe(migration), done=is_ready)
+
+
+def cutover_progress(before: EtcdMigration, migration: EtcdMigration) -> Progress:
+    """`before` is the migration before the request. It can have the record of an earlier, aborted cutover."""
+    status = migration.status
+    is_previous = before.status.phase == "Aborted" and status.attempt == before.status.attempt
+    if status.phase == "Aborted" and not is_previous:
+        cause = status.attempt.abort.message if status.attempt and status.attempt.abort else status.message
+        raise OperationError(sentences("The cutover was aborted.", cause, "To try again, run this command again."))
+    if not migration.spec.cutover and status.phase not in ("Aborting", *COMMITTED_PHASES):
+        raise OperationError("Another client has reset spec.cutover. Check whether a GitOps tool manages the field.")
+    if status.phase == "Blocked":
+        advice = "The request remains active. To withdraw it, use kubectl etcd migrate cancel."
+        raise OperationError(sentences("The cutover has not started.", status.message, advice))
+    if status.phase == "Aborted":
+        return WAITING_FOR_OPERATOR
+    return Progress(_describe(migration), done=status.phase == "Completed")
+
+
+def check_cancelable(migration: EtcdMigration) -> None:
+    """Raise `OperationError` after the decision to open the target."""
+    if migration.status.phase in COMMITTED_PHASES:
+        raise OperationError(
+            f"EtcdMigration {migration.metadata.name} is {migration.status.phase} and can no longer be canceled. "
+            f"EtcdCluster {migration.spec.cluster_ref.name} may have writes that the source does not have. "
+            "Do not lift the source's fence."
+        )
+
+
+def cancel_progress(migration: EtcdMigration) -> Progress:
+    check_cancelable(migration)
+    if migration.spec.cutover:
+        raise OperationError("Another client has reset spec.cutover. Check whether a GitOps tool manages the field.")
+    return Progress(_describe(migration), done=migration.status.phase not in (*CANCELABLE_PHASES, "Aborting"))
+
+
+def retirement_progress(binding: ApiServerBinding) -> Progress:
+    if binding.spec.stacked_etcd != "Retire":
+        raise OperationError(
+            "Another client has reset spec.stackedEtcd. Check whether a GitOps tool manages the field."
+        )
+    if binding.status.stacked_etcd == "Retired":
+        return Progress("The stacked etcd is retired. Its data directory remains on each node.", done=True)
+    return Progress(f"{binding.status.phase}: {binding.status.message}")

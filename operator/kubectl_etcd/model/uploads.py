@@ -1,0 +1,100 @@
+"""Builds the claim and the pod that receive a local snapshot file."""
+
+import math
+from dataclasses import dataclass
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.core.backup.store_access import AGENT_USER
+from etcd_operator.core.helper.pod import AGENT_COMMAND, Purpose, helper_container, helper_pod, with_pull_secrets
+from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings
+from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, PURPOSE_LABEL, Manifest
+from etcd_operator.core.kube.pod_security import restricted_pod
+
+UPLOAD_CONTAINER = "upload"
+_MOUNT_PATH = "/backups"
+#: Ends the pod if the plugin is killed before it can delete the pod.
+_POD_LIFETIME_SECONDS = 24 * 3600
+#: A file system needs part of the volume for itself.
+_CAPACITY_FACTOR = 1.2
+_GIB = 1 << 30
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Upload:
+    """A file of `size` bytes. Its claim and its pod are both called `name`."""
+
+    name: str
+    size: int
+    sha256: str
+
+    @property
+    def path(self) -> str:
+        """The path on the volume. It is part of a restore's identity, so it depends only on the content."""
+        return f"upload-{self.sha256[:12]}"
+
+
+def restore_source(upload: Upload, *, allow_missing_checksum: bool) -> Manifest:
+    """Return spec.from of the EtcdRestore."""
+    snapshot = {"path": upload.path, "sha256": upload.sha256, "allowMissingChecksum": allow_missing_checksum}
+    return {"location": {"store": {"volume": {"claimName": upload.name}}, "snapshot": snapshot}}
+
+
+def upload_claim(cluster: EtcdCluster, upload: Upload, *, safety_snapshot: bool) -> Manifest:
+    """Return a claim with room for the file and the safety snapshot, which a restore writes to its source's store.
+
+    It has no owner. Like any safety snapshot, this one must outlive the EtcdRestore and the EtcdCluster.
+    """
+    needed_bytes = upload.size
+    if safety_snapshot:
+        sizes = [member.db_size.bytes for member in cluster.status.members if member.db_size]
+        needed_bytes += max([cluster.spec.options.quota_backend_bytes.bytes, *sizes])
+    spec: Manifest = {
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": f"{math.ceil(needed_bytes * _CAPACITY_FACTOR / _GIB)}Gi"}},
+    }
+    if storage_class := cluster.spec.storage.storage_class_name:
+        spec["storageClassName"] = storage_class
+    extra = cluster.spec.object_metadata.of_kind("PersistentVolumeClaim")
+    labels = {**extra.labels, MANAGED_BY_LABEL: PLUGIN_MANAGER, PURPOSE_LABEL: Purpose.UPLOAD.value}
+    metadata = {"name": upload.name, "labels": labels, "annotations": extra.annotations}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+
+
+def is_claim_unneeded(restore: EtcdRestore) -> bool:
+    """Whether the restore has finished without writing a safety snapshot. A rollback does not read the claim."""
+    may_have_snapshot = restore.spec.safety_snapshot or restore.status.safety_snapshot is not None
+    return restore.status.phase in FINISHED_RESTORE_PHASES and not may_have_snapshot
+
+
+def upload_pod(cluster: EtcdCluster, upload: Upload, agent: AgentStatus) -> Manifest:
+    """Return an idle pod in which `receive_command` runs.
+
+    It has the user and the placement of the operator's pods that mount the volume after it.
+    """
+    container = helper_container(
+        UPLOAD_CONTAINER,
+        agent.image,
+        ["python3", "-c", "import signal; signal.pause()"],
+        resources={
+            "requests": {"cpu": "10m", "memory": "64Mi"},
+            "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"},
+        },
+        volumeMounts=[{"name": "backups", "mountPath": _MOUNT_PATH}],
+    )
+    spec = {
+        "activeDeadlineSeconds": _POD_LIFETIME_SECONDS,
+        "terminationGracePeriodSeconds": 1,
+        "securityContext": restricted_pod(AGENT_USER),
+        "volumes": [{"name": "backups", "persistentVolumeClaim": {"claimName": upload.name}}],
+    }
+    pod = helper_pod(Purpose.UPLOAD, upload.sha256, metadata={"name": upload.name}, spec=spec, containers=[container])
+    pod["metadata"]["labels"][MANAGED_BY_LABEL] = PLUGIN_MANAGER
+    return with_pull_secrets(apply_settings(pod, helper_settings(cluster.spec)), agent.pull_secrets)
+
+
+def receive_command(upload: Upload) -> list[str]:
+    """Return the command that stores its standard input. The first line of its output is the result."""
+    flags = [f"--size={upload.size}", f"--sha256={upload.sha256}", "--result=/dev/null"]
+    return [*AGENT_COMMAND, "receive", f"{_MOUNT_PATH}/{upload.path}", *flags]

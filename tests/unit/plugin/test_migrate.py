@@ -1,0 +1,158 @@
+"""The decisions and the output of `kubectl etcd migrate`."""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.core.kube.names import Manifest
+from kubectl_etcd import terminal
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import read_pem
+from kubectl_etcd.model import consequences, migrations
+from kubectl_etcd.model.arguments import SourceOptions
+from kubectl_etcd.model.migration_view import migration_steps, migration_view
+from kubectl_etcd.model.overview import Overview, alarms, as_document, next_steps
+from kubectl_etcd.model.progress import WAITING_FOR_OPERATOR, OperationError
+from kubectl_etcd.model.status_view import cluster_view
+from support.plugin import NOW, attempt, cluster, condition, migration
+
+REQUESTED = {"cutover": True}
+KUBEADM = {"kubeadm": {"kubeconfigRef": {"name": "m-kubeconfig"}}}
+FILE = Path("file")
+
+
+def aborted(id_: str) -> EtcdMigration:
+    return migration(REQUESTED, phase="Aborted", cutoverAllowed=False, attempt=attempt(id_, abort="Time is up."))
+
+
+def commands(subject: EtcdMigration) -> list[str]:
+    return [
+        step.command.removeprefix("kubectl ").removesuffix(" -n team") for step in migration_steps(subject, "-n team")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("flags", "text"),
+    [
+        ({"endpoints": []}, "must list URLs"),
+        ({"endpoints": ["192.0.2.1:2379"]}, "such as https://"),
+        ({"endpoints": ["https://root:hunter2@192.0.2.1:2379"]}, "without credentials"),
+        ({"user": "root:hunter2"}, "only the name"),
+        ({"user": "root", "password_secret": "s"}, "either --user or"),
+        ({"cacert": FILE, "tls_secret": "s"}, "either --tls-secret or"),
+        ({"cacert": FILE, "cert": FILE}, "both --cert and --key"),
+        ({"cert": FILE, "key": FILE}, "require --cacert"),
+    ],
+)
+def test_contradictory_flags_are_rejected_without_quoting_a_password(flags: dict[str, Any], text: str) -> None:
+    with pytest.raises(ValueError, match=text) as raised:
+        replace(SourceOptions(endpoints=["https://192.0.2.1:2379"]), **flags)
+    assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("content", "text"),
+    [
+        (None, "Cannot read --key"),
+        ("-----BEGIN CERTIFICATE-----", "contains no private key"),
+        ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "is encrypted"),
+    ],
+)
+def test_unusable_key_file_is_rejected(tmp_path: Path, content: str | None, text: str) -> None:
+    if content:
+        (tmp_path / "key").write_text(content)
+    with pytest.raises(CommandError, match=text):
+        read_pem(tmp_path / "key", "PRIVATE KEY", flag="--key")
+
+
+@pytest.mark.parametrize(
+    ("spec", "status", "expected"),
+    [
+        ({}, {}, False),
+        (REQUESTED, {}, True),
+        (REQUESTED, {"cutoverAllowed": False}, False),
+        (REQUESTED, {"cutoverAllowed": False, "phase": "Copying"}, True),
+        (REQUESTED, {"cutoverAllowed": False, "phase": "Completed"}, True),
+        (REQUESTED, {"cutoverAllowed": False, "phase": "Aborted"}, False),
+    ],
+)
+def test_only_an_accepted_request_counts_as_a_cutover(spec: Manifest, status: Manifest, expected: bool) -> None:
+    assert migrations.is_cutover_requested(migration(spec, **status)) == expected
+
+
+def test_retry_ignores_the_previous_abort_and_reports_its_own() -> None:
+    assert migrations.cutover_progress(aborted("1"), aborted("1")) == WAITING_FOR_OPERATOR
+    with pytest.raises(OperationError, match=r"aborted\. Time is up\."):
+        migrations.cutover_progress(aborted("1"), aborted("2"))
+
+
+@pytest.mark.parametrize("phase", ["ReadyForCutover", "Copying", "Switching", "Aborting", "Completed"])
+def test_cutover_ends_only_when_it_is_completed(phase: str) -> None:
+    assert migrations.cutover_progress(migration(), migration(REQUESTED, phase=phase)).done == (phase == "Completed")
+
+
+def test_cutover_that_cannot_start_does_not_wait() -> None:
+    with pytest.raises(OperationError, match="request remains active"):
+        migrations.cutover_progress(migration(), migration(REQUESTED, phase="Blocked"))
+    with pytest.raises(OperationError, match="GitOps"):
+        migrations.cutover_progress(migration(), migration())
+
+
+def test_cancellation_waits_until_the_source_is_back() -> None:
+    phases = ("Verifying", "Aborting", "Aborted", "Checking")
+    assert [migrations.cancel_progress(migration(phase=phase)).done for phase in phases] == [False, False, True, True]
+    with pytest.raises(OperationError, match="Do not lift"):
+        migrations.cancel_progress(migration(phase="Switching"))
+
+
+def test_report_has_the_facts_and_the_findings() -> None:
+    blocked = migration(
+        phase="Blocked",
+        blockers=[{"reason": "TargetNotEmpty", "message": "The target has 3 keys."}],
+        warnings=[{"reason": "Leases", "message": "Clients hold leases."}],
+    )
+    text = terminal.render(migration_view(blocked, NOW, "-n team"))
+    for part in (
+        "etcd 3.5.21",
+        "48Mi",
+        "25s",
+        "TargetNotEmpty: The target has 3 keys.",
+        "Leases: Clients hold leases.",
+    ):
+        assert part in text
+    assert "migrate cutover" not in text
+    assert "out of date" not in text
+    assert "out of date" in terminal.render(migration_view(migration(observedGeneration=0), NOW, ""))
+
+
+def test_next_steps_follow_the_phase() -> None:
+    assert commands(migration()) == commands(aborted("1")) == ["etcd migrate cutover m"]
+    copying = migration(REQUESTED, phase="Copying", liftFenceCommand="etcdctl alarm disarm")
+    assert commands(copying) == ["etcd migrate cutover m", "etcd migrate cancel m", "etcdctl alarm disarm"]
+    assert commands(migration(REQUESTED, phase="Switching")) == ["etcd migrate cutover m"]
+
+
+def test_cleanup_spares_the_kubeconfig_and_the_users_own_secrets() -> None:
+    source = {"endpoints": ["https://s:1"], "tlsRef": {"name": "m-source-tls"}, "passwordRef": {"name": "own"}}
+    completed = migration({**REQUESTED, **KUBEADM, "source": source}, phase="Completed")
+    assert commands(completed)[1:] == ["etcd migrate retire m", "delete etcdmigration m", "delete secret m-source-tls"]
+
+
+def test_consequences_depend_on_who_moves_the_clients() -> None:
+    warning = {"reason": "Leases", "message": "Clients hold leases."}
+    plain = " ".join(consequences.of_cutover(migration(warnings=[warning])))
+    assert all(part in plain for part in ("about 25s", "10m", "move all clients", "Warning: Clients hold leases."))
+    assert "API servers restart" in " ".join(consequences.of_cutover(migration(KUBEADM)))
+
+
+def test_cluster_status_shows_a_fence_and_its_migration() -> None:
+    fenced = cluster(phase="Fenced", conditions=[condition("Available", "Fenced")])
+    overview = Overview(cluster=fenced, now=NOW, scope="-n team", migrations=[migration(phase="Copying")])
+    assert alarms(overview) == ["CORRUPT (fence)"]
+    assert "m, Copying" in terminal.render(cluster_view(overview))
+    assert as_document(overview)["migrations"][0]["status"]["phase"] == "Copying"
+    assert next_steps(overview)[0].command == "kubectl etcd migrate status m -n team"
+    assert "get etcdmigrations -A" in next_steps(replace(overview, migrations=[]))[0].command
