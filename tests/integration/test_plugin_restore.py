@@ -99,7 +99,7 @@ def test_failed_upload_starts_no_restore_and_leaves_nothing(
     for variable, value, text in [
         ("TRANSFER", "head -c 5000", "ended after 5000 of"),
         ("TRANSFER", "tr a b", "damaged in transit"),
-        ("RESPONSE", "tail -c 0", "ended without a result"),
+        ("RESPONSE", "cat >/dev/null", "ended without a result"),
         ("TRANSFER", "kill -TERM $PPID", "Creating PersistentVolumeClaim"),
         ("POD_STATUS", '{"status": {"phase": "Failed", "message": "Evicted"}}', "Evicted"),
     ]:

@@ -13,7 +13,10 @@ from kubectl_etcd.model.migrations import is_current, is_cutover_requested, secr
 from kubectl_etcd.model.overview import NextStep
 from kubectl_etcd.model.status_view import steps_view
 
-LIFT_FENCE_PURPOSE = "Only if the operator is unavailable and the phase is not yet Switching, lift the source's fence"
+LIFT_FENCE_PURPOSE = (
+    "Only if the operator is unavailable and the phase is not yet Switching, lift the source's fence. "
+    "Run this in a directory with one file for each key of the source's Secrets"
+)
 _SOURCE_WRITES = {"True": Text("rejected (fenced)", "yellow"), "False": Text("not fenced")}
 
 

@@ -490,3 +490,11 @@ def test_adopted_volumes_from_the_requested_backup_are_ready() -> None:
     assert source is not None
     observed = annotated(observed, "claims", "data-a-0", restore_history=bootstrap_history_entry(source))
     assert ready_condition(make_state(observed), Outcome(plan=Plan())).status == "True"
+
+
+def test_status_names_the_image_of_helper_pods() -> None:
+    observed = replace(observation(), agent_image="operator:1", agent_pull_secrets=("registry",))
+    agent = status_for(make_state(observed)).agent
+    assert agent is not None
+    assert (agent.image, agent.pull_secrets) == ("operator:1", ("registry",))
+    assert status_for(make_state(replace(observed, agent_image=""))).agent is None
