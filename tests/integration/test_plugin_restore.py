@@ -25,7 +25,8 @@ pytestmark = pytest.mark.slow
 WRAPPER = """#!/usr/bin/env bash
 if [[ "$2" == exec ]]; then
   while [[ "$1" != receive ]]; do shift; done
-  eval "${TRANSFER:-cat}" | "$PYTHON" -m etcd_operator.agent receive "$VOLUME/${2##*/}" "${@:3}" | eval "${RESPONSE:-cat}"
+  agent=("$PYTHON" -m etcd_operator.agent receive "$VOLUME/${2##*/}" "${@:3}")
+  eval "${TRANSFER:-cat}" | "${agent[@]}" | eval "${RESPONSE:-cat}"
   exit 0
 elif [[ "$2 $3" == "get pod" ]]; then
   "$KUBECTL" "$1" patch pod "$4" --subresource=status --type=merge --patch="$POD_STATUS" >/dev/null
