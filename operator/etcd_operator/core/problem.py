@@ -1,5 +1,6 @@
 """The type in which all controllers report why something does not work."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 
@@ -24,3 +25,9 @@ def sentences(*parts: str | None) -> str:
     """Join messages, skipping empty and repeated ones. Add the final period that errors of other programs may lack."""
     texts = filter(None, (part.strip() for part in parts if part))
     return " ".join(dict.fromkeys(text if text.endswith((".", "?", "!")) else f"{text}." for text in texts))
+
+
+def list_names(names: Sequence[str], *, limit: int = 5) -> str:
+    """Join at most `limit` names for a message, and count the rest: "a, b and 3 more"."""
+    omitted = len(names) - limit
+    return ", ".join(names[:limit]) + (f" and {omitted} more" if omitted > 0 else "")

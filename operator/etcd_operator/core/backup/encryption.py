@@ -10,7 +10,7 @@ from typing import Self
 import pyrage
 
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.problem import Problem
+from etcd_operator.core.problem import Problem, list_names
 
 #: A safety snapshot can be encrypted for all identities of a Secret, so this must not exceed `MAX_RECIPIENTS`.
 MAX_IDENTITIES = 32
@@ -64,7 +64,7 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
         message = (
             f"Backup {backup} is encrypted, and no private key was provided. Name a Secret with the key in"
             " spec.decryption.identityRef of the EtcdRestore, or spec.bootstrap.decryption.identityRef of a new"
-            f" EtcdCluster. {_describe_recipients(recipients)}"
+            f" EtcdCluster. The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
         )
         return Problem(reason=RestoreReason.IDENTITY_REQUIRED, message=message) if recipients else None
     if not secret.recipients:
@@ -79,13 +79,7 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
     if recipients and set(recipients).isdisjoint(secret.recipients):
         message = (
             f"No private key in Secret {secret.name} can decrypt backup {backup}. Add the matching key to the Secret."
-            f" {_describe_recipients(recipients)}"
+            f" The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
         )
         return Problem(reason=RestoreReason.IDENTITY_MISMATCH, message=message)
     return None
-
-
-def _describe_recipients(recipients: Sequence[str]) -> str:
-    omitted = len(recipients) - _MAX_LISTED_RECIPIENTS
-    others = f" and {omitted} more" if omitted > 0 else ""
-    return f"The backup is encrypted for {', '.join(recipients[:_MAX_LISTED_RECIPIENTS])}{others}."

@@ -313,8 +313,8 @@ async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
 async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
     request, now = step.request, _signing_time(executor)
     lifetime = timedelta(seconds=step.desired.spec.tls.certificate_duration.total_seconds())
-    if step.amends:
-        lifetime = min(lifetime, inspect(step.amends.cert_pem).not_after - now)
+    if step.previous:
+        lifetime = min(lifetime, inspect(step.previous.cert_pem).not_after - now)
     leaf = issue(
         step.ca,
         common_name=request.common_name,
@@ -324,7 +324,7 @@ async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
         ip_addresses=request.ip_addresses,
         server=request.server,
         client=True,
-        key_pem=step.amends.key_pem if step.amends else None,
+        key_pem=step.previous.key_pem if step.previous else None,
     )
     data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.extra_data}
     manifest = secret(step.desired, request.secret, data, issued_at=_local_timestamp(executor))

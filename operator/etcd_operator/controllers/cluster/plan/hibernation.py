@@ -35,12 +35,10 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
-from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.problem import Problem, list_names, sentences
 
 #: How long a pod may outlast its termination grace period before the status reports it.
 STOP_GRACE_PERIOD = timedelta(seconds=60)
-#: Tenants can create any number of bindings and backups, and the size of a status is limited.
-MAX_REPORTED_NAMES = 10
 _FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
 
 
@@ -89,7 +87,7 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
     is_forced, consumers = state.observed.cluster.spec.hibernation == "Forced", state.observed.consumers
     if not is_forced and consumers is not None and consumers.bindings:
         return _blocked(
-            f"The API servers of ApiServerBinding {_join(consumers.bindings)} use it.",
+            f"The API servers of ApiServerBinding {list_names(consumers.bindings)} use it.",
             "Stop the API servers and delete the bindings. For a Deployment or StatefulSet, scaling to 0 is enough.",
             _FORCE_HINT,
         )
@@ -98,7 +96,7 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
     if changed := _members_of_halted_rollout(state):
         # All members would resume from one template. That could complete an upgrade, or run an older etcd on new data.
         return _blocked(
-            f"A rolling restart has stopped after it changed these members: {_join(changed)}.",
+            f"A rolling restart has stopped after it changed these members: {list_names(changed)}.",
             "Finish or revert the change first.",
         )
     if is_forced:
@@ -111,7 +109,7 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
     if consumers is None:
         return _blocked("The operator cannot list its ApiServerBindings or EtcdBackups. See its log.", _FORCE_HINT)
     if consumers.backups:
-        return _pending(f"The cluster hibernates after EtcdBackup {_join(consumers.backups)} has finished.")
+        return _pending(f"The cluster hibernates after EtcdBackup {list_names(consumers.backups)} has finished.")
     return None
 
 
@@ -126,11 +124,6 @@ def _blocked(*messages: str) -> Problem:
 
 def _pending(*messages: str) -> Problem:
     return Problem(reason=Reason.HIBERNATION_PENDING, message=sentences(*messages), transient=True)
-
-
-def _join(names: tuple[str, ...]) -> str:
-    omitted = len(names) - MAX_REPORTED_NAMES
-    return ", ".join(names[:MAX_REPORTED_NAMES]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def _describe_data_risk(state: ClusterState) -> str | None:

@@ -186,7 +186,7 @@ def describe_restart_cause(state: ClusterState) -> str:
     if state.desired.is_rolling_out:
         return "A restart was requested."
     if _is_revoking(state):
-        return "Access was revoked, and only a restart ends the watches that are already open."
+        return "Access was restricted, and only a restart ends the watches that are already open."
     if any(_is_reverting(state, member) for member in state.membership.members):
         return "A change was reverted."
     if state.rotating_ca is not None:

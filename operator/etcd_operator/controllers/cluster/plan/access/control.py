@@ -24,7 +24,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.etcd.auth import Action, AuthChange, AuthStore
 from etcd_operator.core.pki.inspection import ca_bundle_digest
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import list_names, sentences
 
 #: Each request waits for a disk write, and a reconcile has a time limit.
 MAX_CHANGES_PER_STEP = 100
@@ -144,8 +144,7 @@ def _describe(changes: Sequence[AuthChange]) -> str:
 
 
 def _describe_users(action: str, users: set[str]) -> str | None:
-    more = f" and {len(users) - _MAX_NAMED_USERS} more" if len(users) > _MAX_NAMED_USERS else ""
-    return f"{action} etcd user {', '.join(sorted(users)[:_MAX_NAMED_USERS])}{more}." if users else None
+    return f"{action} etcd user {list_names(sorted(users), limit=_MAX_NAMED_USERS)}." if users else None
 
 
 def sync_binding_secrets(state: ClusterState) -> Plan | None:

@@ -7,6 +7,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import ObjectsByName
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import differences, with_hash
+from etcd_operator.core.problem import list_names
 
 
 def apply_steps(state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Manifest | None]) -> list[Step]:
@@ -27,5 +28,4 @@ def apply_steps(state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Man
 def _describe_changes(subject: str, desired: n.Manifest, existing: n.Manifest) -> str:
     """Summarize the changed fields for an event. The cause can be a spec change or drift."""
     fields = differences(desired, existing)
-    more = f" and {len(fields) - 2} more" if len(fields) > 2 else ""
-    return f"Updating {subject}: {', '.join(fields[:2]) or 'removing obsolete fields'}{more}."
+    return f"Updating {subject}: {list_names(fields, limit=2) or 'removing obsolete fields'}."

@@ -63,7 +63,7 @@ class IssueCA:
 class IssueLeaf:
     """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle.
 
-    `amends`: the certificate whose private key and expiry the new one keeps. `None` renews both.
+    `previous`: the certificate whose private key and expiry the new one keeps. `None` renews both.
     """
 
     desired: DesiredCluster
@@ -71,7 +71,7 @@ class IssueLeaf:
     ca: KeyPair
     extra_data: dict[str, bytes]
     reason: str
-    amends: KeyPair | None = None
+    previous: KeyPair | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

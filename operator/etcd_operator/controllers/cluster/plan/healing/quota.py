@@ -9,10 +9,10 @@ from etcd_operator.controllers.cluster.plan.maintenance.blockers import find_blo
 from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import defragmentation_status
 from etcd_operator.controllers.cluster.plan.maintenance.triggers import (
     NEAR_QUOTA_FRACTION,
-    freeable_members,
     has_nospace_alarm,
     has_room,
     member_reports,
+    members_with_reclaimable_space,
 )
 from etcd_operator.controllers.cluster.plan.membership.changes import member_for_requests
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -27,7 +27,7 @@ def resolve_nospace_alarm(state: ClusterState) -> Plan | None:
     A CORRUPT alarm or a fence blocks it. On 3.5, disarming NOSPACE would allow writes despite them. See `corruption`.
     """
     alarms, via_member = _nospace_alarms(state), member_for_requests(state)
-    if not alarms or via_member is None or find_blocker(state) or freeable_members(state):
+    if not alarms or via_member is None or find_blocker(state) or members_with_reclaimable_space(state):
         return None
     if not all(has_room(state, report.db_size) for _, report in member_reports(state)):
         reason = "Members update their reported database usage only after a commit."
@@ -52,7 +52,7 @@ def describe_nospace_alarm(state: ClusterState) -> str | None:
             "automatically when space is available."
         )
     status = defragmentation_status(state)
-    if status.run and status.run.phase == "Failed" and freeable_members(state):
+    if status.run and status.run.phase == "Failed" and members_with_reclaimable_space(state):
         return sentences(prefix, status.run.message, status.waiting_for)
     return sentences(prefix, "The operator must defragment the members and disarm the alarm.", status.waiting_for)
 

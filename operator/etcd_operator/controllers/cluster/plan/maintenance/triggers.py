@@ -73,7 +73,7 @@ class Thresholds:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Need:
+class PendingDefragmentation:
     """A defragmentation of `members` that is needed or requested."""
 
     trigger: Trigger
@@ -82,28 +82,32 @@ class Need:
     not_before: datetime | None = None
 
 
-def find_need(state: ClusterState, status: DefragmentationStatus) -> Need | None:
+def find_need(state: ClusterState, status: DefragmentationStatus) -> PendingDefragmentation | None:
     """Return the most urgent need, or `None` if there is none. `status` must have the current `fragmented_since`."""
     request = requested_value(state.observed.cluster)
     if request is not None and request != status.accepted_request:
-        return Need(trigger="Request", members=tuple(member.name for member in state.membership.members))
+        return PendingDefragmentation(
+            trigger="Request", members=tuple(member.name for member in state.membership.members)
+        )
     last = status.run
     finished_at = last.finished_at if last else None
     retry_at = finished_at + RETRY_DELAY if last and finished_at and last.phase == "Failed" else None
     if has_nospace_alarm(state):
-        members = freeable_members(state)
+        members = members_with_reclaimable_space(state)
         not_before = retry_at if last and last.trigger == "NoSpaceAlarm" else None
-        return Need(trigger="NoSpaceAlarm", members=members, not_before=not_before) if members else None
+        return (
+            PendingDefragmentation(trigger="NoSpaceAlarm", members=members, not_before=not_before) if members else None
+        )
     members = _members_with_unused_space(state)
     if cluster_urgency(state) >= Urgency.NEAR_QUOTA:
         not_before = finished_at + _near_quota_pause(finished_at - last.started_at) if last and finished_at else None
-        return Need(trigger="NearQuota", members=members, not_before=retry_at or not_before)
+        return PendingDefragmentation(trigger="NearQuota", members=members, not_before=retry_at or not_before)
     if status.fragmented_since is None:
         return None
     not_before = status.fragmented_since + UNUSED_SPACE_DELAY
     if finished_at is not None:
         not_before = max(not_before, finished_at + UNUSED_SPACE_PAUSE)
-    return Need(trigger="UnusedSpace", members=members, not_before=not_before)
+    return PendingDefragmentation(trigger="UnusedSpace", members=members, not_before=not_before)
 
 
 def _members_with_unused_space(state: ClusterState) -> tuple[str, ...]:
@@ -132,7 +136,7 @@ def due_time(state: ClusterState, trigger: Trigger, not_before: datetime | None 
     return max(earliest, opens_at) if opens_at else None
 
 
-def describe_delay(state: ClusterState, need: Need) -> str | None:
+def describe_delay(state: ClusterState, need: PendingDefragmentation) -> str | None:
     """Describe the time that the need waits for, or return `None` if it is due."""
     due_at = due_time(state, need.trigger, need.not_before)
     if due_at is None:
@@ -163,7 +167,7 @@ def has_room(state: ClusterState, size_bytes: int) -> bool:
     return size_bytes <= FULL_QUOTA_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes
 
 
-def freeable_members(state: ClusterState) -> tuple[str, ...]:
+def members_with_reclaimable_space(state: ClusterState) -> tuple[str, ...]:
     """Return the members that have no room, but would have room after a defragmentation."""
     return tuple(
         name

@@ -231,7 +231,7 @@ def add_missing_members(state: ClusterState) -> Plan | None:
         peer_url=state.desired.peer_url(name),
         via_member=via_member.name,
         reason=reason,
-        cancel_downgrade_first=_may_hide_downgrade(via_member),
+        cancel_downgrade_first=_omits_downgrade_status(via_member),
     )
     if state.observed.is_claim_terminating(name):
         # The pod holds the claim. It must be deleted before the new member's configuration file is written.
@@ -239,7 +239,7 @@ def add_missing_members(state: ClusterState) -> Plan | None:
     return Plan.of(step)
 
 
-def _may_hide_downgrade(member: MemberState) -> bool:
+def _omits_downgrade_status(member: MemberState) -> bool:
     """Whether the member runs etcd 3.5, which does not report an enabled downgrade to `downgrade.cancel_downgrade`.
 
     etcd disables a completed downgrade after a few seconds, but never while a listed member has not started.

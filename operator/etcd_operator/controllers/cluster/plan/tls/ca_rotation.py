@@ -35,7 +35,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp_or
 from etcd_operator.core.kube.views import Secret, annotations_of
 from etcd_operator.core.pki.inspection import PKIError, ca_bundle_digest, inspect, signed_by
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import list_names, sentences
 
 #: The order of rotation when both CAs are due.
 ROTATION_ORDER: tuple[Side, ...] = ("client", "peer")
@@ -216,10 +216,7 @@ def _waits_for_bindings(state: ClusterState) -> bool:
 
 
 def _describe_outdated_bindings(state: ClusterState, rotating_ca: StoredCA) -> str:
-    bindings = state.observed.outdated_bindings
-    names = ", ".join(bindings[:MAX_REPORTED_BINDINGS])
-    if len(bindings) > MAX_REPORTED_BINDINGS:
-        names += f" and {len(bindings) - MAX_REPORTED_BINDINGS} more"
+    names = list_names(state.observed.outdated_bindings, limit=MAX_REPORTED_BINDINGS)
     action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "load a certificate from the new CA"
     message = f"Waiting for the API servers of ApiServerBinding {names} to {action}."
     if "/*" in names:

@@ -259,7 +259,7 @@ def leaf_certificate_steps(
     if reason := issuance_reason(observed, desired, request, signer):
         if isinstance(signer.signer, KeyPair):
             step = IssueLeaf(desired=desired, request=request, ca=signer.signer, extra_data=extra_data, reason=reason)
-            return (replace(step, amends=_amendable_certificate(observed, desired, request, signer)),)
+            return (replace(step, previous=_amendable_certificate(observed, desired, request, signer)),)
         if isinstance(leaf := read_leaf_answer(observed, desired, request, signer, signer.signer), KeyPair):
             data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **extra_data}
             manifest = secret(desired, request.secret, data, issued_at=timestamp(observed.at))
