@@ -177,7 +177,7 @@ async def foreign_etcd(
     folder: Path, version: str = NEWEST_ETCD_VERSION, *, size: int = 1, tls: TLSMode = "none", flags: Sequence[str] = ()
 ) -> AsyncIterator[ForeignEtcd]:
     """Yield a running cluster, and stop its members on exit."""
-    async with RawClient() as client:
+    async with contextlib.aclosing(RawClient()) as client:
         etcd = ForeignEtcd(folder, client, version, tls)
         etcd.configure(size, flags)
         try:

@@ -132,7 +132,7 @@ async def test_users_can_change_behind_the_fence(tmp_path: Path, version: str) -
         grant = etcd.client.send(
             unprivileged, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="late", role="root")
         )
-        (outcome,) = await asyncio.gather(grant, return_exceptions=True)
+        outcome: object = (await asyncio.gather(grant, return_exceptions=True))[0]
         assert isinstance(outcome, EtcdError) is not is_before_3_6(version), outcome
         with pytest.raises(EtcdError, match="denied"):
             await etcd.client.get(etcd.anonymous(), b"a")

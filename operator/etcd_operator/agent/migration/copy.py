@@ -92,8 +92,8 @@ async def _save(
     await confirm_source(client, member, task.fence_id, member.revision)
     await _require_root(client, member)  # This gets the member's token for the stream.
     answers = await probe_members(client, {member.url: member.endpoint})
-    if error := answers[member.url].error:
-        raise error
+    if probe_error := answers[member.url].error:
+        raise probe_error
     async with _stall_timeout():
         snapshot = await start_snapshot(client, member.url, member.endpoint, answers, with_hash=False)
     backup = Task(

@@ -54,7 +54,7 @@ def members(count: int) -> MemberList:
 
 def report(member_id: int, **changes: Any) -> MemberReport:
     numbers = ("leader_id", "raft_index", "raft_applied_index", "raft_term", "revision", "db_size", "db_size_in_use")
-    defaults = {"cluster_id": 1, "version": "3.6.0", "is_learner": False, **dict.fromkeys(numbers, 1)}
+    defaults: dict[str, Any] = {"cluster_id": 1, "version": "3.6.0", "is_learner": False, **dict.fromkeys(numbers, 1)}
     return MemberReport(member_id=member_id, **(defaults | changes))
 
 
