@@ -77,7 +77,8 @@ class ModelClient:
     async def count(self, endpoint: Endpoint, *, revision: int = 0, **_: float) -> tuple[int, int]:
         self._gate.check()
         data = self._reach_as_root(endpoint).data
-        puts = [entry for _, entry in data.log[: revision - data.revision_offset] if entry.startswith("put ")]
+        log = data.log[: (revision or data.revision) - data.revision_offset]
+        puts = [entry for _, entry in log if entry.startswith("put ")]
         return len(puts), data.revision
 
     async def member_add(

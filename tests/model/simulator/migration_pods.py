@@ -111,6 +111,7 @@ class MigrationPods:
         return program
 
     def _check(self, task: protocol.CheckTask) -> Program:
+        assert task.target is not None
         source = self._source
         facts = protocol.SourceFacts(
             cluster_id=source.cluster_id,

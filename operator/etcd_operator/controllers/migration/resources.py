@@ -34,6 +34,7 @@ from etcd_operator.core.migration.protocol import (
     SOURCE_PASSWORD_PATH,
     SOURCE_TLS_PATH,
     TARGET_TLS_PATH,
+    CheckTask,
     Connection,
     CopyTask,
     LeasesTask,
@@ -140,7 +141,7 @@ class Builder:
             files.append(secret_files("source-tls", SOURCE_TLS_PATH, source.tls_ref.name))
         if source.password_ref:
             files.append(secret_files("source-password", SOURCE_PASSWORD_PATH, source.password_ref.name))
-        if isinstance(task, VerifyTask | LeasesTask) and task.target.tls_folder:
+        if isinstance(task, CheckTask | VerifyTask | LeasesTask) and task.target and task.target.tls_folder:
             files.append(secret_files("etcd-client", TARGET_TLS_PATH, client_secret_name(self.migration)))
         return [mount for (mount,), _ in files], [volume for _, (volume,) in files]
 

@@ -20,7 +20,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
     start_pod,
 )
 from etcd_operator.controllers.migration.plan.steps import Plan, Step, enter
-from etcd_operator.controllers.migration.resources import source_connection
+from etcd_operator.controllers.migration.resources import source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.etcd.fence import fence_id
 from etcd_operator.core.etcd.model import hex_id
@@ -134,7 +134,9 @@ def run_checks(observed: Observation) -> Preflight:
     steps = delete_pods(observed, keep=(*finished, *running))
     if running and (problem := find_start_problem(observed, running[0])):
         blockers.append(replace(problem, transient=True))
-    if not running and (not finished or _is_due(observed, finished[0], preflight)):
+    # The pod also tries to reach the target, which proves nothing while that is not ready.
+    can_start = not running and all(blocker.reason != MigrationReason.TARGET_NOT_READY for blocker in blockers)
+    if can_start and (not finished or _is_due(observed, finished[0], preflight)):
         own_pod = f"{observed.migration.metadata.namespace}/{pod_name(observed, Purpose.MIGRATION_CHECK)}"
         steps += start_pod(observed, replace(task, own_pod=own_pod), mark)
     return replace(preflight, steps=steps, blockers=(*blockers, *preflight.blockers))
@@ -143,10 +145,11 @@ def run_checks(observed: Observation) -> Preflight:
 def _check_task(observed: Observation) -> CheckTask | None:
     """Return the task, or None until the IDs that it compares are known."""
     migration, cluster = observed.migration, observed.cluster
-    if cluster is None or cluster.status.cluster_id is None:
+    if cluster is None or cluster.status.cluster_id is None or not observed.member_urls:
         return None
     task = CheckTask(
         source=source_connection(migration, migration.spec.source.endpoints),
+        target=target_connection(observed.member_urls),
         target_cluster_id=cluster.status.cluster_id,
     )
     if migration.spec.kubeadm is None:
