@@ -32,7 +32,7 @@ from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import settings_digest
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.compare import digest
-from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.conditions import as_json, find_condition
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import LiftTask
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -175,7 +175,12 @@ def _reset_target(observed: Observation) -> Plan | None:
     if is_requested or (progress and progress.phase in ("Staging", "Stopping", "Starting")):
         return waiting
     if observed.target is None:
-        return replace(waiting, problem=_not_reset(observed, observed.target_error))
+        # Members that were stopping for the restore need a moment to start again.
+        degraded = find_condition(cluster.status.conditions, "Degraded")
+        is_stuck = cluster.status.is_down_for_hibernation or (degraded is not None and degraded.status == "True")
+        if is_stuck:
+            return replace(waiting, problem=_not_reset(observed, observed.target_error))
+        return Plan(waiting=sentences(waiting.waiting, observed.target_error))
     if not observed.is_target_fenced:
         return None
     if observed.target.cluster_id != observed.attempt.target_cluster_id:
