@@ -1,5 +1,6 @@
 """Tests for the generated CRDs."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -158,7 +159,7 @@ def test_columns_and_scale_point_at_fields_that_exist(part: str) -> None:
 @pytest.mark.parametrize("kind", generate.KINDS, ids=SCHEMAS)
 def test_all_columns_point_at_fields_that_exist(kind: type[Kind]) -> None:
     known = {path for path, _ in nodes(SCHEMAS[kind.info.kind])} | {".metadata.creationTimestamp"}
-    assert {column.path.replace("[?(@.type=='Ready')]", "[]") for column in kind.info.columns} <= known
+    assert {re.sub(r"\[\?.*\]", "[]", column.path) for column in kind.info.columns} <= known
 
 
 def test_spec_with_required_fields_is_required() -> None:

@@ -27,7 +27,11 @@ MINIMAL_SPECS: dict[str, dict[str, Any]] = {
     "EtcdBackupSchedule": {"clusterRef": {"name": "a"}, "store": STORE, "schedule": "@daily"},
     "EtcdRestore": {"newCluster": {"name": "a"}, "from": {"backupRef": {"name": "a"}}},
     "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"manual": {}}},
-    "EtcdMigration": {"clusterRef": {"name": "a"}, "source": {"endpoints": ["http://a:1"]}},
+    "EtcdMigration": {
+        "clusterRef": {"name": "a"},
+        "source": {"endpoints": ["http://a:1"]},
+        "kubeadm": {"kubeconfigRef": {"name": "a"}},
+    },
 }
 
 

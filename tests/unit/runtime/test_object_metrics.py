@@ -92,7 +92,7 @@ def test_migration_downtime_ends_when_the_source_or_the_target_accepts_writes() 
         ({"attempt": {"copyStartedAt": time, "liftedAt": time}}, {}),
         ({"attempt": {"copyStartedAt": time}, "openedAt": time}, {}),
     ):
-        migration = {"spec": {"clusterRef": {"name": "a"}}, "status": status}
+        migration: dict[str, object] = {"spec": {"clusterRef": {"name": "a"}}, "status": status}
         metrics.record_object(Key("EtcdMigration", "ns", "m"), migration)
         assert series(metrics, "migration_downtime_start_timestamp_seconds") == expected
 
