@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.core.kube.names import OLD_DATA
 from model.scenarios.builders_migration import CANCELABLE, migration_in
 from model.simulator.migration_world import KUBEADM, MigrationWorld
 from model.simulator.operator import Fault, fault_positions
@@ -45,7 +46,7 @@ def test_interruption_aborts_the_cutover(interruption: str, phase: str) -> None:
     world.assert_aborted(reason)
 
 
-@pytest.mark.sampled(every=6)
+@pytest.mark.sampled(every=7)
 @pytest.mark.parametrize("delay", range(18))
 def test_cancel_at_any_point_of_the_restore(delay: int) -> None:
     world = migration_in("Restoring")
@@ -154,6 +155,23 @@ def test_source_is_lifted_while_the_target_cannot_roll_back() -> None:
     world.step()
     assert (world.status.phase, world.condition("Degraded")) == ("Aborting", ("True", "TargetNotReset"))
     world.edit("EtcdCluster", "a", {"spec": {"paused": False}})
+    world.assert_aborted("Canceled")
+
+
+def test_refused_rollback_is_reported_and_can_be_retried() -> None:
+    world = migration_in("Verifying")
+    claim = world.store.get("PersistentVolumeClaim", "data-a-0")
+    assert claim is not None
+    old_data = {OLD_DATA: claim["metadata"]["annotations"][OLD_DATA]}
+    world.set_spec(cutover=False)
+    world.reconcile_migration()
+    world.reconcile_migration()
+    world.operator.kube.denied["patch PersistentVolumeClaim"] = Forbidden(status=403, reason="Forbidden", message="no")
+    world.edit("PersistentVolumeClaim", "data-a-0", {"metadata": {"annotations": {OLD_DATA: None}}})
+    world.run_until(lambda: world.condition("Degraded") == ("True", "TargetNotReset"), steps=10)
+    world.operator.kube.denied.clear()
+    world.edit("PersistentVolumeClaim", "data-a-0", {"metadata": {"annotations": old_data}})
+    world.delete("EtcdRestore", world.status.restore or "")
     world.assert_aborted("Canceled")
 
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.migration import Finding
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.migration.plan.findings import find_pod_blockers
@@ -27,6 +27,7 @@ from etcd_operator.controllers.migration.plan.steps import (
 )
 from etcd_operator.controllers.migration.resources import source_connection
 from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import settings_digest
@@ -209,11 +210,14 @@ def _roll_back(observed: Observation) -> tuple[Step, ...]:
 
 
 def _find_rollback_problem(observed: Observation) -> Problem | None:
-    progress = observed.progress
+    restore, progress = observed.restore, observed.progress
     if observed.cluster and observed.cluster.spec.paused:
         return _not_reset(observed, "It is paused")
-    if progress and (progress.reason == ROLLBACK_FAILED or (progress.phase == "RollingBack" and progress.error)):
-        return _not_reset(observed, progress.error or progress.message)
+    if progress and progress.phase == "RollingBack" and progress.error:
+        return _not_reset(observed, progress.error)
+    if restore and any(item.reason == RestoreReason.CANNOT_ROLL_BACK for item in restore.status.conditions):
+        retry = f"To retry the rollback, delete EtcdRestore {restore.metadata.name}."
+        return _not_reset(observed, sentences(restore.status.message, retry))
     return None
 
 

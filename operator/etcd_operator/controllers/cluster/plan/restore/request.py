@@ -219,7 +219,8 @@ def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | Non
             f"The pre-restore data is from etcd {restored.version}, which etcd {state.desired.spec.version} cannot "
             f"read. Return the cluster to {restored.version} first."
         )
-    if not rollback_sources(state):
+    # The claims list the pre-restore data only at the end of the switch, and no rollback starts before then.
+    if restored.phase != "Switching" and not rollback_sources(state):
         return "The pre-restore data is no longer available (retention: spec.healing.oldDataRetention)."
     return None
 
