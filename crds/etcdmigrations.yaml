@@ -35,7 +35,7 @@ spec:
         - name: Fenced
           type: string
           jsonPath: .status.conditions[?(@.type=='SourceFenced')].status
-          description: Whether the source rejects writes
+          description: Whether the source rejected writes when it was last checked
         - name: Status
           type: string
           jsonPath: .status.phase
@@ -306,6 +306,13 @@ spec:
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') &&
                         duration(self) <= duration('24h')
                   default: 10m
+                snapshotStorageClassName:
+                  description: StorageClass of the temporary volume for the snapshot. Defaults to that of the target's
+                    members. Set it if that class has no spare volume, as with static local volumes. A change applies
+                    to the next cutover.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
             status:
               description: Observed state of the migration.
               type: object
@@ -575,7 +582,7 @@ spec:
                 liftFenceCommand:
                   description: Command that makes the source accept writes again if the operator is unavailable.
                     It is shown only while running it loses no data. Run it in a directory that has the keys of
-                    the source's Secrets as files.
+                    the source's Secrets as files. It clears every alarm, so check `alarm list` first.
                   type: string
                   maxLength: 4096
                 binding:
@@ -589,8 +596,9 @@ spec:
                   maxLength: 512
                 conditions:
                   description: 'Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the
-                    checks found no blocker. SourceFenced: the source rejects writes. It is Unknown while the fence
-                    is being set or lifted. Degraded: a problem needs attention.'
+                    checks found no blocker. SourceFenced: the source rejected writes when it was last checked.
+                    It is not checked after the target has opened. The condition is Unknown while the fence is being
+                    set or lifted. Degraded: a problem needs attention.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -279,8 +279,9 @@ spec:
                     type: string
                   probe:
                     default: 0
-                    description: Change this number to request a new confirmation that every agent is alive. Then
-                      wait until ReadyForCutover is True or False for the new generation.
+                    description: Change this number to request a new confirmation that every agent is alive. Unless
+                      it is 0, every agent must also see the source's fence. Then wait until ReadyForCutover is
+                      True or False for the new generation.
                     maximum: 2147483647
                     minimum: 0
                     type: integer
@@ -5539,7 +5540,7 @@ spec:
       jsonPath: .status.estimatedDowntime
       name: Estimate
       type: string
-    - description: Whether the source rejects writes
+    - description: Whether the source rejected writes when it was last checked
       jsonPath: .status.conditions[?(@.type=='SourceFenced')].status
       name: Fenced
       type: string
@@ -5756,6 +5757,13 @@ spec:
                 required:
                 - kubeconfigRef
                 type: object
+              snapshotStorageClassName:
+                description: StorageClass of the temporary volume for the snapshot. Defaults to that of the target's
+                  members. Set it if that class has no spare volume, as with static local volumes. A change applies
+                  to the next cutover.
+                maxLength: 253
+                minLength: 1
+                type: string
               source:
                 description: The etcd cluster to copy. Its data is never changed or deleted. Immutable during and
                   after a cutover.
@@ -5904,8 +5912,9 @@ spec:
                 x-kubernetes-list-type: atomic
               conditions:
                 description: 'Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks
-                  found no blocker. SourceFenced: the source rejects writes. It is Unknown while the fence is being
-                  set or lifted. Degraded: a problem needs attention.'
+                  found no blocker. SourceFenced: the source rejected writes when it was last checked. It is not
+                  checked after the target has opened. The condition is Unknown while the fence is being set or
+                  lifted. Degraded: a problem needs attention.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -5970,7 +5979,7 @@ spec:
               liftFenceCommand:
                 description: Command that makes the source accept writes again if the operator is unavailable. It
                   is shown only while running it loses no data. Run it in a directory that has the keys of the source's
-                  Secrets as files.
+                  Secrets as files. It clears every alarm, so check `alarm list` first.
                 maxLength: 4096
                 type: string
               message:

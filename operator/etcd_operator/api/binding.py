@@ -143,8 +143,8 @@ class BindingMigration(ApiModel):
     source_cluster_id: Annotated[str | None, _HEX_ID, Field(alias="sourceClusterID")] = None
     """Cluster ID of the etcd that every API server must currently use, in hexadecimal."""
     probe: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
-    """Change this number to request a new confirmation that every agent is alive. Then wait until ReadyForCutover is
-    True or False for the new generation.
+    """Change this number to request a new confirmation that every agent is alive. Unless it is 0, every agent must
+    also see the source's fence. Then wait until ReadyForCutover is True or False for the new generation.
     """
 
 

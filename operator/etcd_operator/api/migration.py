@@ -135,6 +135,10 @@ class EtcdMigrationSpec(ApiModel):
     """Maximum time from the phase Copying to the phase Switching. When it expires, the operator aborts the cutover and
     the source accepts writes again. You can extend it during a cutover.
     """
+    snapshot_storage_class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """StorageClass of the temporary volume for the snapshot. Defaults to that of the target's members. Set it if that
+    class has no spare volume, as with static local volumes. A change applies to the next cutover.
+    """
 
 
 class SourceStatus(ApiModel):
@@ -256,7 +260,8 @@ class EtcdMigrationStatus(ApiModel):
     """Result of the comparison of the source and the target."""
     lift_fence_command: LongText | None = None
     """Command that makes the source accept writes again if the operator is unavailable. It is shown only while running
-    it loses no data. Run it in a directory that has the keys of the source's Secrets as files.
+    it loses no data. Run it in a directory that has the keys of the source's Secrets as files. It clears every
+    alarm, so check `alarm list` first.
     """
     binding: ShortText | None = None
     """Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration is deleted."""
@@ -264,8 +269,8 @@ class EtcdMigrationStatus(ApiModel):
     """Name of the EtcdRestore that loads the snapshot into the target."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks found no blocker.
-    SourceFenced: the source rejects writes. It is Unknown while the fence is being set or lifted. Degraded: a problem
-    needs attention.
+    SourceFenced: the source rejected writes when it was last checked. It is not checked after the target has opened.
+    The condition is Unknown while the fence is being set or lifted. Degraded: a problem needs attention.
     """
 
 
@@ -288,7 +293,7 @@ class EtcdMigration(ApiModel):
                 "Fenced",
                 "string",
                 ".status.conditions[?(@.type=='SourceFenced')].status",
-                "Whether the source rejects writes",
+                "Whether the source rejected writes when it was last checked",
             ),
             STATUS_COLUMN,
             AGE_COLUMN,

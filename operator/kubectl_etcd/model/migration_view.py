@@ -53,7 +53,10 @@ def _facts(migration: EtcdMigration, now: datetime) -> Iterator[tuple[str, Text 
     if status.estimated_downtime and not status.opened_at:
         yield "Estimated downtime", str(status.estimated_downtime)
     if status.attempt and (fenced := find_condition(status.conditions, "SourceFenced")):
-        yield "Source writes", _SOURCE_WRITES.get(fenced.status, Text("unknown", "yellow"))
+        writes = _SOURCE_WRITES.get(fenced.status, Text("unknown", "yellow"))
+        if status.opened_at and fenced.status == "True":
+            writes = Text.assemble(writes, " when last checked, before the target opened")
+        yield "Source writes", writes
     if status.deadline and status.phase in CANCELABLE_PHASES:
         yield "Deadline", moment(status.deadline, now)
     if status.attempt and status.attempt.abort:

@@ -395,8 +395,9 @@ async def test_live_leases_are_renewed_on_the_target(
 
 
 async def test_check_reports_each_problem_and_changes_nothing(
-    source: ForeignEtcd, target: ForeignEtcd, client: EtcdClient
+    source: ForeignEtcd, target: ForeignEtcd, client: EtcdClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("etcd_operator.agent.migration.check.CONNECT_RETRY_SECONDS", 0)
     await send_all(source, [put("/custom/pods/default/check"), put("/registry/namespaces/kube-system", "k8s\0uid-1")])
     await send_all(source, [put("/secret/namespaces/kube-system", "k8s:enc:aescbc:v1:key:...")])
     before = await client.hash_kv(source.endpoint())
@@ -428,7 +429,6 @@ async def test_check_reports_each_problem_and_changes_nothing(
 
     await client.raise_alarm(source.endpoint(), FENCE)
     assert reasons(await check(good, client)) == ([CheckReason.ALREADY_FENCED], [])
-    assert reasons(await check(replace(good, fence_id=FENCE_ID), client)) == ([], [])
     await client.raise_alarm(source.endpoint(), Alarm(member_id=1, kind=AlarmKind.NOSPACE))
     assert reasons(await check(good, client)) == ([CheckReason.SOURCE_ALARM], [])
 

@@ -359,9 +359,18 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {"metadata": {"labels": {"team": "a"}}},
             {"spec": {"bootstrap": {"from": {"location": {"name": None, "snapshot": {"path": "their/etcd.db"}}}}}},
         ),
+        *(
+            (
+                "ApiServerBinding",
+                {"target": {"kubeadm": {"kubeconfigRef": THEIRS}}},
+                {"metadata": {"labels": {"team": "a"}}},
+                {"spec": change},
+            )
+            for change in ({"acceptDifferentData": True}, {"stackedEtcd": "Retire"})
+        ),
         (
             "ApiServerBinding",
-            {"target": {"kubeadm": {"kubeconfigRef": THEIRS}}, "deletionPolicy": "Revert"},
+            {"deletionPolicy": "Revert"},
             {"spec": {"deletionPolicy": "Retain"}},
             {"spec": {"agent": {"podTemplate": SIDECAR}}},
         ),

@@ -128,10 +128,10 @@ class MigrationPods:
         )
         result = protocol.CheckResult(facts=facts)
         if not source.is_reachable:
-            blocker = protocol.Finding(reason=CheckReason.SOURCE_UNREACHABLE, message="No endpoint responds.")
+            blocker = protocol.CheckFinding(reason=CheckReason.SOURCE_UNREACHABLE, message="No endpoint responds.")
             result = protocol.CheckResult(blockers=(blocker,))
         elif source.fences:
-            blocker = protocol.Finding(reason=CheckReason.ALREADY_FENCED, message="The source is fenced.")
+            blocker = protocol.CheckFinding(reason=CheckReason.ALREADY_FENCED, message="The source is fenced.")
             result = protocol.CheckResult(facts=facts, blockers=(blocker,))
         yield agent_result(asdict(result))
 
@@ -139,6 +139,8 @@ class MigrationPods:
         source = self._source
         if error := self._connect(task.source_cluster_id):
             yield error
+        if source.fences - {task.fence_id}:
+            yield _permanent(ErrorCode.SOURCE_ALARM)
         source.fences.add(task.fence_id)
         fenced_at = timestamp(self._clock())
         yield None
@@ -152,9 +154,6 @@ class MigrationPods:
             revision=source.revision,
             keys=len(entries),
             leases=source.leases,
-            etcd_version=source.version,
-            snapshot_bytes=source.size_bytes,
-            sha256=task.backup_name,
         )
         yield agent_result(asdict(result))
 

@@ -82,6 +82,11 @@ spec:
   - name: targets
     expression: >-
       {{ include $changed (list "spec" "target") }}
+  # Many fields of a kubeadm binding change what its agents do as root on the control plane nodes.
+  - name: kubeadmTargets
+    expression: >-
+      variables.spec.?target.?kubeadm.hasValue() && variables.spec != variables.oldSpec
+      ? [variables.spec.target.kubeadm] : []
   # Any change of a migration is checked in full. A new endpoint would receive the existing credentials, and
   # spec.cutover uses them to stop the source and to reconfigure the control plane.
   - name: migrations
@@ -173,7 +178,7 @@ spec:
       + variables.backends.map(backend, has(backend.credentialsRef), backend.credentialsRef)
       + variables.backends.map(backend, has(backend.caRef), backend.caRef)
       + variables.encryption.map(keys, has(keys.identityRef), keys.identityRef)
-      + variables.targets.map(target, has(target.kubeadm), target.kubeadm.kubeconfigRef)
+      + variables.kubeadmTargets.map(target, target.kubeconfigRef)
       + variables.migrations.map(spec, has(spec.source.tlsRef), spec.source.tlsRef)
       + variables.migrations.map(spec, has(spec.source.passwordRef), spec.source.passwordRef)
       + variables.migrations.map(spec, has(spec.kubeadm), spec.kubeadm.kubeconfigRef))

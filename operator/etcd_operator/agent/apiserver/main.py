@@ -73,12 +73,12 @@ def main(folder: Path, digest: str) -> dict[str, Any]:
     result = run(folder, files, ApiServerMonitor(), digest=digest)
     is_interrupted = result.reason == Reason.AGENT_FAILED and _is_replacement_pending(files)
     may_be_transient = result.result == "Refused" and result.reason != Reason.TASK_INVALID
-    if is_interrupted or (may_be_transient and _has_promised_to_switch(folder, files)):
+    if is_interrupted or (may_be_transient and _has_entered_standby(folder, files)):
         raise AgentError(ErrorCode.INTERRUPTED, result.message)
     return dict(json.loads(result.to_json()))
 
 
-def _has_promised_to_switch(folder: Path, files: NodeFiles) -> bool:
+def _has_entered_standby(folder: Path, files: NodeFiles) -> bool:
     """Return whether an agent with this task may have reported that it waits. A fenced cluster cannot replace it."""
     cutover = None
     try:

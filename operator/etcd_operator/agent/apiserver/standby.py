@@ -6,7 +6,7 @@ because the source lacks the writes that the target has accepted since.
 """
 
 import itertools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from etcd_operator.agent.apiserver.etcd_reader import EtcdReader
@@ -29,6 +29,8 @@ from etcd_operator.core.kube.names import GROUP, Manifest
 
 #: Half of this adds to the downtime on average. While the target is unreachable, each poll costs a new connection.
 POLL_SECONDS = 0.2
+#: Listing alarms is a Raft proposal, so the source is polled less often.
+SOURCE_POLL_SECONDS = 1.0
 #: How long the first checks are repeated. A single lost packet must not abort the migration.
 CHECK_RETRY_SECONDS = 10.0
 #: The kubelet starts a changed static pod only after it has cleaned up the old one. It checks that at once, and next
@@ -121,8 +123,9 @@ class StandbySwitch(Switch):
         servers = itertools.cycle(target.servers)
         server = next(servers)
         problem = ""
+        fence_checks = self._poll_fence(source)
         while True:
-            self.report(Heartbeat(state="Waiting", problem=problem))
+            self.report(Heartbeat(state="Waiting", problem=problem, sees_fence=next(fence_checks)))
             try:
                 if self._is_open(target, server):
                     problem = self._find_source_problem(source)
@@ -133,6 +136,26 @@ class StandbySwitch(Switch):
             except EtcdError:  # The target's Services have no endpoints while it is fenced.
                 server = next(servers)
             self.watch.sleep(POLL_SECONDS)
+
+    def _poll_fence(self, source: StorageConfig) -> Iterator[bool]:
+        """Yield whether the source showed the fence at the last poll. Each item costs at most one request.
+
+        The polling continues after a success, because a load balancer drops fenced members only after some time.
+        """
+        servers = itertools.cycle(source.servers)
+        server = next(servers)
+        while True:
+            try:
+                sees_fence = self._has_fence(source, server)
+            except EtcdError:
+                sees_fence = False
+                server = next(servers)
+            next_poll = self.watch.now() + SOURCE_POLL_SECONDS
+            while self.watch.now() < next_poll:
+                yield sees_fence
+
+    def _has_fence(self, source: StorageConfig, server: str) -> bool:
+        return fence_alarm(int(self.cutover.fence_id, 16)) in self.etcd.alarms(source.endpoint(server))
 
     def _is_open(self, target: StorageConfig, server: str) -> bool:
         """Return whether the target has this cluster's data and no fence. Raises `EtcdError`.
@@ -153,11 +176,10 @@ class StandbySwitch(Switch):
         """Return "" if the source has the fence of this attempt. Any member can confirm that."""
         for server in source.servers:
             try:
-                alarms = self.etcd.alarms(source.endpoint(server))
+                if self._has_fence(source, server):
+                    return ""
             except EtcdError:
                 continue
-            if fence_alarm(int(self.cutover.fence_id, 16)) in alarms:
-                return ""
             return "The previous etcd does not have the fence of this migration, so it may have newer data."
         return "No member of the previous etcd responds, so the agent cannot confirm that it is fenced."
 

@@ -1,7 +1,7 @@
 """Turns the responses of a source into blockers, warnings and the endpoints to use. This module does no I/O."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
 from urllib.parse import urlsplit
 
@@ -12,10 +12,10 @@ from etcd_operator.core.migration.protocol import (
     MAX_ENDPOINTS,
     MAX_ENDPOINTS_BYTES,
     MAX_RESULT_BYTES,
+    CheckFinding,
     CheckReason,
     CheckResult,
     CheckTask,
-    Finding,
 )
 
 #: The Status response or the error, by URL.
@@ -42,7 +42,7 @@ def describe_errors(answers: Answers) -> str:
     return " ".join(f"{', '.join(urls)}: {error}." for error, urls in urls_by_error.items())
 
 
-def connection_blocker(task: CheckTask, answers: Answers) -> Finding | None:
+def connection_blocker(task: CheckTask, answers: Answers) -> CheckFinding | None:
     """Return why the given endpoints do not identify one usable source."""
     cluster_ids = {hex_id(report.cluster_id): url for url, report in reports_of(answers).items()}
     if not cluster_ids:
@@ -53,18 +53,18 @@ def connection_blocker(task: CheckTask, answers: Answers) -> Finding | None:
         if any(error.kind == ErrorKind.TLS for error in errors):
             action = "Check the Secret in spec.source.tlsRef, and that the endpoints match the members' certificates."
         message = f"No endpoint of the source responds. {action} {describe_errors(answers)}"
-        return Finding(reason=CheckReason.SOURCE_UNREACHABLE, message=message)
+        return CheckFinding(reason=CheckReason.SOURCE_UNREACHABLE, message=message)
     if len(cluster_ids) > 1:
         examples = " ".join(f"{url} has cluster ID {cluster_id}." for cluster_id, url in cluster_ids.items())
         message = f"The endpoints belong to different etcd clusters. List only the members of one. {examples}"
-        return Finding(reason=CheckReason.SEVERAL_CLUSTERS, message=message)
+        return CheckFinding(reason=CheckReason.SEVERAL_CLUSTERS, message=message)
     if task.target_cluster_id in cluster_ids:
         message = "The endpoints belong to the target. Set spec.source.endpoints to the etcd that has the data."
-        return Finding(reason=CheckReason.SOURCE_IS_TARGET, message=message)
+        return CheckFinding(reason=CheckReason.SOURCE_IS_TARGET, message=message)
     return version_blocker([report.version for report in reports_of(answers).values()])
 
 
-def version_blocker(versions: Sequence[str]) -> Finding | None:
+def version_blocker(versions: Sequence[str]) -> CheckFinding | None:
     """Return the blocker for members that are too old, or in the middle of an upgrade."""
     numbers = [version_key(version) for version in versions]
     listed = " and ".join(sorted(set(versions)))
@@ -74,7 +74,7 @@ def version_blocker(versions: Sequence[str]) -> Finding | None:
         message = f"The source's members run etcd {listed}. Finish the upgrade, so that all have one minor version."
     else:
         return None
-    return Finding(reason=CheckReason.UNSUPPORTED_VERSION, message=message)
+    return CheckFinding(reason=CheckReason.UNSUPPORTED_VERSION, message=message)
 
 
 def version_key(version: str) -> tuple[int, ...]:
@@ -82,24 +82,24 @@ def version_key(version: str) -> tuple[int, ...]:
     return tuple(int(number) for number in re.findall("[0-9]+", version)[:3])
 
 
-def read_blocker(error: EtcdError) -> Finding:
+def read_blocker(error: EtcdError) -> CheckFinding:
     """Return the blocker for a request that a responding source did not serve."""
     if error.kind in (ErrorKind.NO_LEADER, ErrorKind.TIMEOUT):
         message = f"The source has no quorum, or is too slow: {error}. Repair it, or import a snapshot of it instead."
-        return Finding(reason=CheckReason.NO_QUORUM, message=message)
+        return CheckFinding(reason=CheckReason.NO_QUORUM, message=message)
     if error.kind == ErrorKind.IS_LEARNER:
         message = "Only learners of the source respond. Add its voting members to spec.source.endpoints."
-        return Finding(reason=CheckReason.SOURCE_UNREACHABLE, message=message)
+        return CheckFinding(reason=CheckReason.SOURCE_UNREACHABLE, message=message)
     if error.kind != ErrorKind.AUTH:
-        return Finding(reason=CheckReason.SOURCE_UNREADABLE, message=f"Cannot read the source: {error}.")
+        return CheckFinding(reason=CheckReason.SOURCE_UNREADABLE, message=f"Cannot read the source: {error}.")
     if "authentication failed" in error.detail:
         message = "The source rejected the user name or password. Correct the Secret in spec.source.passwordRef."
-        return Finding(reason=CheckReason.INVALID_CREDENTIALS, message=message)
+        return CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=message)
     message = (
         f"The source requires a user with the role root ({error}). Name a Secret with its password in"
         " spec.source.passwordRef, or one with its client certificate in spec.source.tlsRef."
     )
-    return Finding(reason=CheckReason.PERMISSION_DENIED, message=message)
+    return CheckFinding(reason=CheckReason.PERMISSION_DENIED, message=message)
 
 
 def advertised_urls(given: Sequence[str], members: MemberList) -> list[str]:
@@ -109,36 +109,40 @@ def advertised_urls(given: Sequence[str], members: MemberList) -> list[str]:
     return list(dict.fromkeys(url for url in urls if url.startswith(schemes) and url not in given))
 
 
-def choose_endpoints(given: Sequence[str], answers: Answers, members: MemberList) -> tuple[str, ...]:
+def choose_endpoints(
+    given: Sequence[str], answers: Answers, members: MemberList, service_urls: Collection[str]
+) -> tuple[str, ...]:
     """Return the direct URLs, then the others that work, then the given ones that are down but may return."""
     working = _voter_reports(answers, members)
     down = [url for url in given if isinstance(answers[url], EtcdError)]
-    chosen = list(dict.fromkeys([*_direct_urls(answers, members), *working, *down]))[:MAX_ENDPOINTS]
+    chosen = list(dict.fromkeys([*_direct_urls(answers, members, service_urls), *working, *down]))[:MAX_ENDPOINTS]
     while len(chosen) > 1 and len("".join(chosen).encode()) > MAX_ENDPOINTS_BYTES:
         chosen.pop()
     return tuple(chosen)
 
 
-def endpoint_blocker(answers: Answers, members: MemberList) -> Finding | None:
+def endpoint_blocker(answers: Answers, members: MemberList, service_urls: Collection[str]) -> CheckFinding | None:
     """Return the blocker for a source that is reachable only through Services."""
-    if not all(_is_service(url) for url in _voter_reports(answers, members)):
+    if not all(url in service_urls for url in _voter_reports(answers, members)):
         return None
     message = (
         "The source is reachable only through a Service. Fenced members are not ready, so the Service would have no"
         " endpoints, and the fence could not be lifted. Set spec.source.endpoints to the pods' own addresses, such as"
         " POD.HEADLESS-SERVICE.NAMESPACE.svc with publishNotReadyAddresses."
     )
-    return Finding(reason=CheckReason.ONLY_SERVICE_ENDPOINTS, message=message)
+    return CheckFinding(reason=CheckReason.ONLY_SERVICE_ENDPOINTS, message=message)
 
 
-def endpoint_warnings(given: Sequence[str], answers: Answers, members: MemberList) -> Iterator[Finding]:
+def endpoint_warnings(
+    given: Sequence[str], answers: Answers, members: MemberList, service_urls: Collection[str]
+) -> Iterator[CheckFinding]:
     """Yield the warnings about addresses that do not respond or may stop responding."""
-    if not _direct_urls(answers, members) and not endpoint_blocker(answers, members):
+    if not _direct_urls(answers, members, service_urls) and not endpoint_blocker(answers, members, service_urls):
         message = (
             "No endpoint is an address that a member advertises. Fenced members fail their health checks. If a Service"
             " or load balancer then stops forwarding, the fence cannot be lifted. Use the members' own addresses."
         )
-        yield Finding(reason=CheckReason.NO_DIRECT_ENDPOINT, message=message)
+        yield CheckFinding(reason=CheckReason.NO_DIRECT_ENDPOINT, message=message)
     reached = {report.member_id for report in _voter_reports(answers, members).values()}
     errors = describe_errors({url: answers[url] for url in given})
     if errors or len(reached) < len(members.voters):
@@ -146,7 +150,7 @@ def endpoint_warnings(given: Sequence[str], answers: Answers, members: MemberLis
             f"The check reached {len(reached)} of {len(members.voters)} voting members of the source. The cutover fails"
             f" if those become unavailable. List a working address of each member in spec.source.endpoints. {errors}"
         )
-        yield Finding(reason=CheckReason.MEMBER_UNREACHABLE, message=message.strip())
+        yield CheckFinding(reason=CheckReason.MEMBER_UNREACHABLE, message=message.strip())
 
 
 def _voter_reports(answers: Answers, members: MemberList) -> dict[str, MemberReport]:
@@ -154,11 +158,11 @@ def _voter_reports(answers: Answers, members: MemberList) -> dict[str, MemberRep
     return {url: report for url, report in reports if report.cluster_id == members.cluster_id and not report.is_learner}
 
 
-def _direct_urls(answers: Answers, members: MemberList) -> list[str]:
-    """Return the URLs whose host belongs to the member that responded, and is not the name of a Service."""
+def _direct_urls(answers: Answers, members: MemberList, service_urls: Collection[str]) -> list[str]:
+    """Return the URLs whose host belongs to the member that responded, and is not a Service."""
     direct = []
     for url, report in _voter_reports(answers, members).items():
-        if _owner_ids(url, members) == [report.member_id] and not _is_service(url):
+        if _owner_ids(url, members) == [report.member_id] and url not in service_urls:
             direct.append(url)
     return direct
 
@@ -166,34 +170,36 @@ def _direct_urls(answers: Answers, members: MemberList) -> list[str]:
 def _owner_ids(url: str, members: MemberList) -> list[int]:
     """Return the members that advertise the URL, or else those that have its host as their peer address."""
     advertising = [member.id for member in members.members if url in member.client_urls]
-    return advertising or [member.id for member in members.members if _host(url) in map(_host, member.peer_urls)]
+    return advertising or [member.id for member in members.members if host_of(url) in map(host_of, member.peer_urls)]
 
 
-def _is_service(url: str) -> bool:
-    return _SERVICE_HOST.fullmatch(_host(url)) is not None
+def is_service_name(name: str) -> bool:
+    """Return whether a DNS name has the form SERVICE.NAMESPACE.svc, with or without the cluster domain."""
+    return _SERVICE_HOST.fullmatch(name) is not None
 
 
-def _host(url: str) -> str:
+def host_of(url: str) -> str:
+    """Return the URL's host name or IP address, or "" if it is invalid."""
     try:
         return urlsplit(url).hostname or ""
     except ValueError:
         return ""
 
 
-def host_cluster_blocker() -> Finding:
+def host_cluster_blocker() -> CheckFinding:
     """Return the blocker for a source that stores the check's own pod."""
     message = (
         "The source holds the data of the Kubernetes cluster that runs the target. That cluster could not start the"
         " target's pods while the source is fenced, or after an outage. Create the target in another cluster."
     )
-    return Finding(reason=CheckReason.HOST_CLUSTER, message=message)
+    return CheckFinding(reason=CheckReason.HOST_CLUSTER, message=message)
 
 
-def kubernetes_finding(key: str, stored: bytes | None, uid: str) -> Finding | None:
+def kubernetes_finding(key: str, stored: bytes | None, uid: str) -> CheckFinding | None:
     """Compare the stored namespace kube-system with the UID. Protobuf, JSON and CBOR all contain it as text."""
     if stored is not None and stored.startswith(_ENCRYPTED_PREFIX):
         message = f"The key {key} is encrypted, so it does not show which Kubernetes cluster the source belongs to."
-        return Finding(reason=CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED, message=message)
+        return CheckFinding(reason=CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED, message=message)
     if stored is not None and uid.encode() in stored:
         return None
     state = "does not exist" if stored is None else "has another UID"
@@ -201,7 +207,7 @@ def kubernetes_finding(key: str, stored: bytes | None, uid: str) -> Finding | No
         f"The source does not hold the data of the Kubernetes cluster in spec.kubeadm: the key {key} {state}."
         " Check spec.source.endpoints, spec.kubeadm.kubeconfigRef and spec.kubeadm.prefix."
     )
-    return Finding(reason=CheckReason.WRONG_KUBERNETES_CLUSTER, message=message)
+    return CheckFinding(reason=CheckReason.WRONG_KUBERNETES_CLUSTER, message=message)
 
 
 def fit_result(result: CheckResult) -> CheckResult:
@@ -215,7 +221,7 @@ def fit_result(result: CheckResult) -> CheckResult:
         max_chars -= 16
 
 
-def _shorten(findings: Sequence[Finding], max_chars: int) -> tuple[Finding, ...]:
+def _shorten(findings: Sequence[CheckFinding], max_chars: int) -> tuple[CheckFinding, ...]:
     return tuple(
         replace(finding, message=f"{finding.message[:max_chars]}...") if len(finding.message) > max_chars else finding
         for finding in findings

@@ -1,9 +1,11 @@
 """Inspect the source of a migration. No key, lease, user or alarm changes."""
 
 import asyncio
+import contextlib
 import hashlib
+import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -18,11 +20,22 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberReport, hex_id
-from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, Connection, Finding, SourceFacts
+from etcd_operator.core.migration.protocol import (
+    CheckFinding,
+    CheckReason,
+    CheckResult,
+    CheckTask,
+    Connection,
+    SourceFacts,
+)
 
 #: How long the check reads values to measure the rate.
 SAMPLE_SECONDS = 2.0
 STATUS_TIMEOUT_SECONDS = 3.0
+LOOKUP_TIMEOUT_SECONDS = 3.0
+#: A network plugin can reject the connections of a new pod until it has applied the NetworkPolicies.
+CONNECT_RETRY_SECONDS = 10.0
+CONNECT_RETRY_DELAY_SECONDS = 0.5
 
 
 async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
@@ -30,8 +43,8 @@ async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
     try:
         credentials = Credentials.read(task.source)
     except AgentError as error:
-        return CheckResult(blockers=(Finding(reason=CheckReason.INVALID_CREDENTIALS, message=str(error)),))
-    answers = await _read_statuses(client, credentials, task.source.endpoints)
+        return CheckResult(blockers=(CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=str(error)),))
+    answers = await _wait_for_statuses(client, credentials, task.source.endpoints)
     if blocker := assessment.connection_blocker(task, answers):
         return CheckResult(blockers=(blocker,))
     reports = reports_of(answers)
@@ -57,6 +70,40 @@ async def _read_statuses(client: EtcdClient, credentials: Credentials, urls: Seq
     return dict(zip(urls, await asyncio.gather(*map(read, urls)), strict=True))
 
 
+async def _wait_for_statuses(client: EtcdClient, credentials: Credentials, urls: Sequence[str]) -> Answers:
+    """Read the statuses, and repeat that for a limited time while no request reaches a server."""
+    deadline = time.monotonic() + CONNECT_RETRY_SECONDS
+    while True:
+        answers = await _read_statuses(client, credentials, urls)
+        is_reached = any(
+            isinstance(answer, MemberReport) or answer.kind in (ErrorKind.AUTH, ErrorKind.TLS)
+            for answer in answers.values()
+        )
+        if is_reached or time.monotonic() >= deadline:
+            return answers
+        await asyncio.sleep(CONNECT_RETRY_DELAY_SECONDS)
+
+
+async def find_service_urls(urls: Collection[str]) -> set[str]:
+    """Return the URLs that address a Kubernetes Service by its full name, a short name or its cluster IP."""
+    names = await asyncio.gather(*(_look_up_names(assessment.host_of(url)) for url in urls))
+    return {url for url, found in zip(urls, names, strict=True) if any(map(assessment.is_service_name, found))}
+
+
+async def _look_up_names(host: str) -> list[str]:
+    """Return the host, its canonical name and the reverse name of its address, as far as DNS has them."""
+    loop = asyncio.get_running_loop()
+    names = [host]
+    with contextlib.suppress(OSError, UnicodeError):
+        async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
+            records = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_CANONNAME)
+            *_, canonical_name, address = records[0]
+            names.append(canonical_name)
+            reverse_name, _ = await loop.getnameinfo((str(address[0]), 0), socket.NI_NAMEREQD)
+            names.append(reverse_name)
+    return names
+
+
 async def _inspect(
     task: CheckTask, client: EtcdClient, credentials: Credentials, given_answers: Answers, url: str
 ) -> CheckResult:
@@ -69,6 +116,7 @@ async def _inspect(
     reports = [report for report in reports_of(answers).values() if report.cluster_id == members.cluster_id]
     if not reports:
         raise EtcdError(ErrorKind.OTHER, f"{url} leads to more than one etcd cluster")
+    service_urls = await find_service_urls(reports_of(answers))
     keys, revision = await client.count(endpoint)
     facts = SourceFacts(
         cluster_id=hex_id(members.cluster_id),
@@ -81,17 +129,17 @@ async def _inspect(
         leases=len(await client.lease_ids(endpoint)),
         auth_enabled=await client.is_auth_enabled(endpoint),
         read_seconds=await _estimate_read_seconds(client, endpoint, keys),
-        endpoints=assessment.choose_endpoints(given, answers, members),
+        endpoints=assessment.choose_endpoints(given, answers, members, service_urls),
     )
     is_host_cluster = bool(task.own_pod) and await _stores_pod(client, endpoint, task.own_pod)
     blockers = [
         assessment.host_cluster_blocker() if is_host_cluster else None,
-        alarm_blocker(alarms, task.fence_id),
+        alarm_blocker(alarms),
         assessment.version_blocker([report.version for report in reports]),
-        assessment.endpoint_blocker(answers, members),
+        assessment.endpoint_blocker(answers, members, service_urls),
         await _check_target(client, task.target) if task.target else None,
     ]
-    warnings = list(assessment.endpoint_warnings(given, answers, members))
+    warnings = list(assessment.endpoint_warnings(given, answers, members, service_urls))
     if task.kubernetes_uid and (finding := await _check_kubernetes(task, client, endpoint)):
         if finding.reason == CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED:
             warnings.append(finding)
@@ -121,21 +169,21 @@ async def _stores_pod(client: EtcdClient, endpoint: Endpoint, pod: str) -> bool:
     return False
 
 
-async def _check_kubernetes(task: CheckTask, client: EtcdClient, endpoint: Endpoint) -> Finding | None:
+async def _check_kubernetes(task: CheckTask, client: EtcdClient, endpoint: Endpoint) -> CheckFinding | None:
     key = f"/{task.kubernetes_prefix.strip('/')}/namespaces/kube-system".replace("//", "/")
     page = await client.range(endpoint, key.encode(), key.encode() + b"\0", limit=1)
     return assessment.kubernetes_finding(key, page.pairs[0].value if page.pairs else None, task.kubernetes_uid)
 
 
-async def _check_target(client: EtcdClient, target: Connection) -> Finding | None:
-    answers = await _read_statuses(client, Credentials.read(target), target.endpoints)
+async def _check_target(client: EtcdClient, target: Connection) -> CheckFinding | None:
+    answers = await _wait_for_statuses(client, Credentials.read(target), target.endpoints)
     if reports_of(answers):
         return None
     message = (
         "The migration's pods cannot reach the target, so they could not verify the copy."
         f" Check the NetworkPolicies in this namespace. {assessment.describe_errors(answers)}"
     )
-    return Finding(reason=CheckReason.TARGET_UNREACHABLE, message=message)
+    return CheckFinding(reason=CheckReason.TARGET_UNREACHABLE, message=message)
 
 
 async def main() -> dict[str, Any]:

@@ -52,9 +52,6 @@ async def copy(task: CopyTask, store: BackupStore, client: EtcdClient, progress:
         revision=manifest.revision,
         keys=manifest.keys,
         leases=await source.run(count_leases),
-        etcd_version=manifest.etcd_version,
-        snapshot_bytes=manifest.snapshot_bytes,
-        sha256=manifest.snapshot_sha256,
     )
 
 

@@ -1,6 +1,6 @@
 """Confirms that the source has not changed since it was fenced."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.migration.cluster import CurrentMember
@@ -8,31 +8,30 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.fence import fence_alarm, is_fence
 from etcd_operator.core.etcd.model import Alarm, hex_id
 from etcd_operator.core.helper.protocol import ErrorCode
-from etcd_operator.core.migration.protocol import CheckReason, Finding
+from etcd_operator.core.migration.protocol import CheckFinding, CheckReason
 
 
-def alarm_blocker(alarms: Iterable[Alarm], fence_id: int) -> Finding | None:
-    """Return the blocker for a source that has any alarm other than this fence."""
-    others = [alarm for alarm in alarms if alarm != fence_alarm(fence_id)]
-    if real := next((alarm for alarm in others if not is_fence(alarm)), None):
+def alarm_blocker(alarms: Sequence[Alarm]) -> CheckFinding | None:
+    """Return the blocker for a source that has any of these alarms."""
+    if real := next((alarm for alarm in alarms if not is_fence(alarm)), None):
         message = (
             f"The source has a {real.kind} alarm for member {hex_id(real.member_id)}."
             " Fix its cause, then run `etcdctl alarm disarm`."
         )
-        return Finding(reason=CheckReason.SOURCE_ALARM, message=message)
-    if others:
+        return CheckFinding(reason=CheckReason.SOURCE_ALARM, message=message)
+    if alarms:
         message = (
-            f"Another migration has fenced the source (CORRUPT alarm for member {hex_id(others[0].member_id)})."
+            f"Another migration has fenced the source (CORRUPT alarm for member {hex_id(alarms[0].member_id)})."
             " If that migration has opened its target, the source is out of date: use that target instead."
             " Otherwise, cancel that migration."
         )
-        return Finding(reason=CheckReason.ALREADY_FENCED, message=message)
+        return CheckFinding(reason=CheckReason.ALREADY_FENCED, message=message)
     return None
 
 
 def require_no_other_alarm(member: CurrentMember, fence_id: int) -> None:
     """Raise `AgentError` if the source has any alarm other than this fence."""
-    if blocker := alarm_blocker(member.alarms, fence_id):
+    if blocker := alarm_blocker([alarm for alarm in member.alarms if alarm != fence_alarm(fence_id)]):
         raise AgentError(ErrorCode.SOURCE_ALARM, blocker.message, retryable=False)
 
 

@@ -54,7 +54,7 @@ COMPARISON_TTL_SECONDS = 60.0
 #: API server that has just started has not loaded its RBAC rules yet.
 FORBIDDEN_GRACE_SECONDS = 120.0
 #: How long the agents or API servers of a migration may fail to respond before ReadyForCutover becomes False.
-SILENCE_GRACE_SECONDS = 10.0
+RESPONSE_GRACE_SECONDS = 10.0
 #: How long a deletion waits to delete the agents of a migration. Those that remain never switch.
 WITHDRAWAL_TIMEOUT = timedelta(minutes=10)
 #: Tells the user how to unblock a deletion.
@@ -85,7 +85,7 @@ class BindingMemory(Memory):
     #: When the target cluster of the terminating binding started to return Forbidden.
     forbidden_since: float | None = None
     #: Since when an agent or the API server of a migration has not responded.
-    silent_since: float | None = None
+    unresponsive_since: float | None = None
 
     def record_correction(self, node: str, actor: str, now: float) -> None:
         self.corrections.setdefault(node, deque(maxlen=MAX_DRIFT_CORRECTIONS)).append((now, actor))
@@ -153,9 +153,11 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None
     ) -> Result:
         now = self._clock.monotonic()
-        silent_since = now if memory.silent_since is None else memory.silent_since
-        plan = migration.plan_migration(observed, desired, is_overdue=now - silent_since >= SILENCE_GRACE_SECONDS)
-        memory.silent_since = silent_since if plan.is_silent else None
+        unresponsive_since = now if memory.unresponsive_since is None else memory.unresponsive_since
+        plan = migration.plan_migration(
+            observed, desired, is_overdue=now - unresponsive_since >= RESPONSE_GRACE_SECONDS
+        )
+        memory.unresponsive_since = unresponsive_since if plan.is_unresponsive else None
         memory.needs_live_read = True
         needs_finalizer = observed.is_standby or migration.plan_withdrawal(observed) != ()
         if await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer):

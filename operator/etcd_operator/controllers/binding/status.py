@@ -135,7 +135,7 @@ def build_migration_status(
     status = _status(observed, desired, plan.problem, pods, report, states)
     published: tuple[str, ...] = ()
     if observed.is_standby:
-        published = desired.arguments if desired and not (plan.problem or plan.is_silent) else ()
+        published = desired.arguments if desired and not (plan.problem or plan.is_unresponsive) else ()
         published = published or observed.binding.status.arguments
     migration = BindingMigrationStatus(
         switched=set(plan.nodes.values()) == {"Switched"},

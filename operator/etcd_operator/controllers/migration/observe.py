@@ -4,14 +4,18 @@ All reads are live. A decision to open the target or to lift the fence must not 
 """
 
 import asyncio
-from collections.abc import Iterable
-from dataclasses import replace
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
+
+from pydantic import ValidationError
 
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.migration import COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
+from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import (
     APISERVERBINDINGS,
     ETCDCLUSTERS,
@@ -40,6 +44,24 @@ from etcd_operator.runtime.controller import Context
 TARGET_TIMEOUT_SECONDS = 1.5
 
 
+@dataclass(frozen=True, slots=True)
+class _ReadErrors:
+    """Collects failed reads in the phases in which they must not prevent a lift. In other phases, they are raised."""
+
+    phase: str | None
+    by_object: dict[str, str] = field(default_factory=dict)
+
+    @contextmanager
+    def collect(self, kind: str, name: str | None) -> Iterator[None]:
+        try:
+            yield
+        except (KubeError, ValidationError) as error:
+            if self.phase not in (*CANCELABLE_PHASES, "Aborting"):
+                raise
+            cause = error.message if isinstance(error, KubeError) else "It has a value that the operator cannot parse"
+            self.by_object[f"{kind} {name}"] = cause
+
+
 class Observer:
     """Reads EtcdMigrations. Safe for concurrent use."""
 
@@ -51,7 +73,6 @@ class Observer:
     async def observe(self, raw: Manifest) -> Observation:
         """Read everything that the rules need for an EtcdMigration."""
         migration = EtcdMigration.model_validate(raw)
-        namespace, phase = migration.metadata.namespace, migration.status.phase
         observed = Observation(
             migration=migration,
             raw=raw,
@@ -59,10 +80,18 @@ class Observer:
             image=await self._context.agent_image.name(),
             fresh_id=self._context.new_id(),
         )
-        observed, secrets = await asyncio.gather(self._with_own_objects(observed), self._read_secrets(migration))
+        errors = _ReadErrors(migration.status.phase)
+        observed, secrets = await asyncio.gather(
+            self._with_own_objects(observed, errors), self._read_secrets(migration, errors)
+        )
         # The restore is read first. Once it is gone, the cluster then shows whether its request was withdrawn.
-        cluster = await self._kube.get(ETCDCLUSTERS, namespace, migration.spec.cluster_ref.name)
-        observed = replace(observed, secrets=secrets)
+        with errors.collect(ETCDCLUSTERS.kind, observed.cluster_name):
+            observed = await self._with_cluster(observed)
+        return replace(observed, secrets=secrets, unreadable=errors.by_object)
+
+    async def _with_cluster(self, observed: Observation) -> Observation:
+        migration, phase = observed.migration, observed.status.phase
+        cluster = await self._kube.get(ETCDCLUSTERS, migration.metadata.namespace, observed.cluster_name)
         if cluster is None or KubeObject(cluster).is_terminating:
             return observed
         observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))
@@ -71,13 +100,15 @@ class Observer:
         is_finished = phase in ("Completed", "Aborted") or (phase == "Switching" and migration.status.opened_at)
         return observed if is_finished else await self._with_target(observed, count_keys=phase in CHECK_PHASES)
 
-    async def _with_own_objects(self, observed: Observation) -> Observation:
+    async def _with_own_objects(self, observed: Observation, errors: _ReadErrors) -> Observation:
         migration = observed.migration
         metadata, attempt = migration.metadata, migration.status.attempt
         conflicts = []
 
         async def get(resource: Resource, name: str | None) -> Manifest | None:
-            raw = await self._kube.get(resource, metadata.namespace, name) if name else None
+            raw = None
+            with errors.collect(resource.kind, name):
+                raw = await self._kube.get(resource, metadata.namespace, name) if name else None
             if raw is None or _is_usable(migration, raw):
                 return raw
             if resource is not APISERVERBINDINGS or migration.spec.kubeadm:
@@ -96,14 +127,16 @@ class Observer:
         for pod in pods:
             if not has_started(pod) and not has_finished(pod) and pod.age(observed.at) > WARNING_GRACE_PERIOD:
                 warnings += await list_warnings(self._kube, metadata.namespace, pod, None)
+        with errors.collect(ETCDRESTORES.kind, name):
+            observed = replace(observed, restore=EtcdRestore.model_validate(restore) if restore else None)
+        with errors.collect(APISERVERBINDINGS.kind, metadata.name):
+            observed = replace(observed, binding=ApiServerBinding.model_validate(binding) if binding else None)
         return replace(
             observed,
             pods=pods,
             pod_warnings=tuple(warnings),
             claim=Claim.optional(claim),
             policy=KubeObject.optional(policy),
-            restore=EtcdRestore.model_validate(restore) if restore else None,
-            binding=ApiServerBinding.model_validate(binding) if binding else None,
             name_conflicts=tuple(sorted(conflicts)),
         )
 
@@ -113,10 +146,13 @@ class Observer:
         pods = (Pod(raw) for raw in listed if belongs_to(migration, raw))
         return tuple(sorted(pods, key=lambda pod: (pod.created_at, pod.name)))
 
-    async def _read_secrets(self, migration: EtcdMigration) -> dict[str, SecretSummary]:
+    async def _read_secrets(self, migration: EtcdMigration, errors: _ReadErrors) -> dict[str, SecretSummary]:
         source, secrets = migration.spec.source, {}
         for reference in filter(None, (source.tls_ref, source.password_ref)):
-            if raw := await self._kube.get(SECRETS, migration.metadata.namespace, reference.name):
+            raw = None
+            with errors.collect(SECRETS.kind, reference.name):
+                raw = await self._kube.get(SECRETS, migration.metadata.namespace, reference.name)
+            if raw:
                 keys = frozenset(key for key, value in (raw.get("data") or {}).items() if value)
                 secrets[reference.name] = SecretSummary(keys=keys, version=raw["metadata"]["resourceVersion"])
         return secrets

@@ -8,7 +8,7 @@ from etcd_operator.api.binding import BindingMigration, KubeadmTarget
 from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration
+from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration, SourceStatus
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import EtcdRestoreSpec, RestoreFrom
 from etcd_operator.api.store import BackupLocation, Store, VolumeStore
@@ -47,6 +47,11 @@ CONTAINER = "migration"
 #: The claim has this multiple of the database size, because the source can grow until it is fenced.
 _CLAIM_SIZE_FACTOR = 1.5
 _GIB = 2**30
+#: By default, Kubernetes evicts a pod from a failed node after five minutes. Only then is the pod replaced.
+_FAST_EVICTION_TOLERATIONS = tuple(
+    {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5}
+    for taint in ("not-ready", "unreachable")
+)
 
 
 def attempt_name(migration: EtcdMigration, attempt: Attempt) -> str:
@@ -70,6 +75,11 @@ def source_connection(migration: EtcdMigration, endpoints: tuple[str, ...]) -> C
         tls_folder=SOURCE_TLS_PATH if source.tls_ref else "",
         password_folder=SOURCE_PASSWORD_PATH if source.password_ref else "",
     )
+
+
+def lift_connection(migration: EtcdMigration, source: SourceStatus) -> Connection:
+    """Return the connection for lifting the fence. The user may have corrected the endpoints during the abort."""
+    return source_connection(migration, (*source.endpoints, *migration.spec.source.endpoints))
 
 
 def target_connection(member_urls: tuple[str, ...]) -> Connection:
@@ -107,8 +117,8 @@ class Builder:
             return recorded_settings(self.migration.metadata.annotations)
         return helper_settings(self.cluster.spec)
 
-    def pod(self, name: str, task: MigrationTask, mark: str) -> Manifest:
-        """Build the pod for a task. `mark` lets the controller recognize it."""
+    def pod(self, name: str, task: MigrationTask, task_id: str) -> Manifest:
+        """Build the pod for a task. `task_id` lets the controller recognize it."""
         mounts, volumes = self._secret_volumes(task)
         env = [{"name": MIGRATION_TASK_VARIABLE, "value": encode_task(task)}]
         if isinstance(task, CopyTask):
@@ -131,8 +141,12 @@ class Builder:
         }
         metadata = self._metadata(name, "Pod")
         metadata["labels"][CLIENT_OF] = self.migration.spec.cluster_ref.name
-        pod = helper_pod(Purpose(task.subcommand), mark, metadata=metadata, spec=spec, containers=[container])
-        return apply_settings(pod, self.settings)
+        pod = helper_pod(Purpose(task.subcommand), task_id, metadata=metadata, spec=spec, containers=[container])
+        pod = apply_settings(pod, self.settings)
+        if isinstance(task, VerifyTask | LeasesTask):
+            # Kubernetes uses the first toleration that matches a taint.
+            pod["spec"]["tolerations"] = [*_FAST_EVICTION_TOLERATIONS, *pod["spec"].get("tolerations", ())]
+        return pod
 
     def _secret_volumes(self, task: MigrationTask) -> tuple[list[Manifest], list[Manifest]]:
         source = self.migration.spec.source
@@ -149,8 +163,9 @@ class Builder:
         """Build the claim for the snapshot."""
         size_gib = max(1, math.ceil(_CLAIM_SIZE_FACTOR * database_bytes / _GIB))
         spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": f"{size_gib}Gi"}}}
-        if self.cluster and self.cluster.spec.storage.storage_class_name:
-            spec["storageClassName"] = self.cluster.spec.storage.storage_class_name
+        members_class = self.cluster.spec.storage.storage_class_name if self.cluster else None
+        if storage_class := self.migration.spec.snapshot_storage_class_name or members_class:
+            spec["storageClassName"] = storage_class
         return self._manifest("v1", "PersistentVolumeClaim", attempt_name(self.migration, attempt), spec)
 
     def policy(self) -> Manifest | None:

@@ -15,10 +15,13 @@ from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.etcd.model import Alarm, Endpoint
 from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
+from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import MIGRATION_UID, Manifest
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod
 from etcd_operator.core.kube.warning_events import WarningEvent
+from etcd_operator.core.migration.protocol import CheckReason
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -76,6 +79,9 @@ class Observation:
     name_conflicts: tuple[str, ...] = ()
     #: Until the phase Copying: the other objects that use the target, as "KIND NAME".
     target_users: tuple[str, ...] = ()
+    #: By "KIND NAME", why an object could not be read. It then looks missing in the other fields. Only the phases that
+    #: can lead to a lift continue with such an observation.
+    unreadable: Mapping[str, str] = field(default_factory=dict)
     #: Why the API server rejected a step of this reconcile, or "".
     rejection: str = ""
 
@@ -100,18 +106,18 @@ class Observation:
     def is_terminating(self) -> bool:
         return self.migration.metadata.deletion_timestamp is not None
 
-    def pods_for(self, purpose: Purpose, mark: str) -> list[Pod]:
+    def pods_for(self, purpose: Purpose, task_id: str) -> list[Pod]:
         """Return the pods of one task, including terminating ones, from the oldest to the newest."""
-        return [pod for pod in self.pods if task_of(pod, purpose) == mark]
+        return [pod for pod in self.pods if task_of(pod, purpose) == task_id]
 
     @property
-    def binding_verdict(self) -> Condition | None:
+    def binding_readiness(self) -> Condition | None:
         """The binding's ReadyForCutover condition if it is True or False for the current spec, otherwise None."""
         if self.binding is None:
             return None
-        verdict = find_condition(self.binding.status.conditions, "ReadyForCutover")
-        is_current = verdict is not None and verdict.observed_generation == self.binding.metadata.generation
-        return verdict if verdict and is_current and verdict.status != "Unknown" else None
+        readiness = find_condition(self.binding.status.conditions, "ReadyForCutover")
+        is_current = readiness is not None and readiness.observed_generation == self.binding.metadata.generation
+        return readiness if readiness and is_current and readiness.status != "Unknown" else None
 
     # The remaining properties exist from the phase Preparing on.
 
@@ -174,12 +180,27 @@ class Observation:
     @property
     def is_copy_open(self) -> bool:
         """Whether the target serves the copy without the fence. It may then have writes that the source lacks."""
-        return self.target is not None and self.target.cluster_id == self.copy_cluster_id and not self.is_target_fenced
+        if self.target is not None and self.target.cluster_id != self.copy_cluster_id:
+            return False
+        return (self.target is not None and not self.is_target_fenced) or self._has_pod_seen_copy_open
+
+    @property
+    def _has_pod_seen_copy_open(self) -> bool:
+        """Whether a verify pod found the target writable, and no rollback or other restore explains that."""
+        if self.progress is None or self.has_rolled_back or self.copy_cluster_id is None:
+            return False
+        statuses = map(helper_status, self.pods_for(Purpose.MIGRATION_VERIFY, self.attempt.id))
+        return any(isinstance(status, Failed) and status.code == ErrorCode.TARGET_NOT_FENCED for status in statuses)
 
 
 def belongs_to(migration: EtcdMigration, raw: Manifest) -> bool:
     """Return whether the migration created the object. An orphaning deletion would remove an owner reference."""
     return KubeObject(raw).annotations.get(MIGRATION_UID) == migration.metadata.uid
+
+
+def has_other_alarm(attempt: Attempt | None) -> bool:
+    """Return whether the attempt was aborted because the source has an alarm other than its fence."""
+    return attempt is not None and attempt.abort is not None and attempt.abort.reason == CheckReason.SOURCE_ALARM
 
 
 def deadline_of(migration: EtcdMigration, attempt: Attempt | None) -> datetime | None:

@@ -5,9 +5,10 @@ from collections.abc import Iterator
 
 from etcd_operator.api.migration import COMMITTED_PHASES, EtcdMigrationStatus
 from etcd_operator.controllers.migration.plan.steps import Plan
-from etcd_operator.controllers.migration.resources import attempt_name
-from etcd_operator.controllers.migration.state import Observation, deadline_of
+from etcd_operator.controllers.migration.resources import attempt_name, lift_connection
+from etcd_operator.controllers.migration.state import Observation, deadline_of, has_other_alarm
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, find_condition, transition_events
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
@@ -24,8 +25,11 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
         status = status.model_copy(update={"phase": "Checking"})
     attempt = status.attempt
     problem = plan.problem or _lasting_problem(status)
-    message = sentences(*_describe_phase(observed, status), plan.waiting, plan.problem.message if plan.problem else "")
+    description = _describe_phase(observed, status, plan)
+    message = sentences(*description, plan.waiting, plan.problem.message if plan.problem else "")
     is_lifting = status.phase == "Aborting" and _may_be_fenced(status) and not status.opened_at
+    # The command clears every alarm, which can include the fence of another migration.
+    can_lift_by_hand = status.phase in _FENCED_PHASES or (is_lifting and not has_other_alarm(attempt))
     has_restore = observed.restore is not None or status.phase == "Restoring"
     states = (
         _preflight_condition(status),
@@ -37,11 +41,13 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
         "observed_generation": migration.metadata.generation,
         "message": message,
         "deadline": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
-        "lift_fence_command": lift_command(observed, status) if status.phase in _FENCED_PHASES or is_lifting else None,
+        "lift_fence_command": lift_command(observed, status) if can_lift_by_hand else None,
         "binding": observed.binding.metadata.name if observed.binding and status.phase != "Aborted" else None,
         "restore": attempt_name(migration, attempt) if attempt and has_restore else None,
         "conditions": conditions(states, status.conditions, generation=migration.metadata.generation, at=observed.at),
     }
+    if observed.unreadable:
+        derived |= {"binding": status.binding, "restore": status.restore}
     return status.model_copy(update=derived)
 
 
@@ -49,8 +55,9 @@ def lift_command(observed: Observation, status: EtcdMigrationStatus) -> str:
     """Return the command that lifts the fence, for a directory that has the keys of the source's Secrets as files."""
     assert status.source is not None
     source = observed.migration.spec.source
+    endpoints = lift_connection(observed.migration, status.source).endpoints
     # The source chooses the URLs that its members advertise.
-    words = ["etcdctl", shlex.quote(f"--endpoints={','.join(status.source.endpoints)}")]
+    words = ["etcdctl", shlex.quote(f"--endpoints={','.join(endpoints)}")]
     if source.tls_ref:
         secret = observed.secrets.get(source.tls_ref.name)
         flags = {"ca.crt": "--cacert", "tls.crt": "--cert", "tls.key": "--key"}
@@ -64,7 +71,7 @@ def _may_be_fenced(status: EtcdMigrationStatus) -> bool:
     return status.attempt is not None and status.attempt.copy_started_at is not None and not status.attempt.lifted_at
 
 
-def _describe_phase(observed: Observation, status: EtcdMigrationStatus) -> Iterator[str]:
+def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Plan) -> Iterator[str]:
     target = f"EtcdCluster {observed.cluster_name}"
     match status.phase:
         case "Checking":
@@ -82,6 +89,10 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus) -> Itera
             yield f"The source is fenced. Loading its snapshot into {target}."
         case "Verifying":
             yield f"The source is fenced. Comparing it with {target}."
+        case "Switching" if status.opened_at is None and (plan.problem or plan.waiting):
+            yield f"The operator cannot open {target} yet."
+            if plan.problem is None or plan.problem.reason != MigrationReason.OPEN_BLOCKED:  # It has its own advice.
+                yield "Do not lift the source's fence."
         case "Switching" if status.opened_at is None:
             yield f"Opening {target}. Do not lift the source's fence."
             command = f"kubectl etcd ctl -n {observed.migration.metadata.namespace} {observed.cluster_name}"
@@ -89,7 +100,8 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus) -> Itera
         case "Switching":
             yield f"{target} accepts writes. Do not lift the source's fence."
         case "Completed":
-            yield f"{target} has the data and accepts writes. The source stays fenced, and still serves stale reads."
+            yield f"{target} has the data and accepts writes."
+            yield "The operator leaves the fence on the source, which still serves stale reads."
             yield _describe_next_action(observed)
         case "Aborting" | "Aborted":
             yield from _describe_abort(observed, status)
@@ -148,7 +160,13 @@ def _fenced_condition(status: EtcdMigrationStatus) -> ConditionState:
         return ConditionState("SourceFenced", "Unknown", phase, "An earlier migration may have fenced the source.")
     if not _may_be_fenced(status):
         return ConditionState("SourceFenced", "False", phase, "This migration has no fence on the source.")
-    if phase in ("Restoring", "Verifying") or (phase in COMMITTED_PHASES and status.verification):
+    if phase in COMMITTED_PHASES and status.verification:
+        message = (
+            f"The source rejected writes at {timestamp(status.verification.verified_at)}, when it was compared with "
+            "the target. The operator does not check it after the target has opened."
+        )
+        return ConditionState("SourceFenced", "True", phase, message)
+    if phase in ("Restoring", "Verifying"):
         return ConditionState("SourceFenced", "True", phase, "The source rejects writes.")
     return ConditionState("SourceFenced", "Unknown", phase, "The source may reject writes.")
 

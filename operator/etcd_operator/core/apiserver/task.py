@@ -67,11 +67,13 @@ class Cutover(_Message):
 class Heartbeat(_Message):
     """A line in the log of an agent that has a `Cutover`. A fenced cluster cannot update the status of a pod.
 
-    `problem` says why the agent does not switch although the target has opened, or is "".
+    `problem` says why the agent does not switch although the target has opened, or is "". `sees_fence` says whether
+    the agent's last request to the source found the fence. An agent that cannot find it does not switch.
     """
 
     state: Literal["Waiting", "Switching"]
     problem: Annotated[str, Field(max_length=256)] = ""
+    sees_fence: bool = False
 
     @classmethod
     def last_in(cls, log: bytes) -> Self | None:

@@ -55,7 +55,6 @@ class CheckTask:
     Attributes:
         target: The later pods must reach the target, so the check tries it too. None skips this.
         target_cluster_id: The source must have another ID.
-        fence_id: A fence that is not a blocker because it belongs to this migration, or 0.
         own_pod: `NAMESPACE/NAME` of the check pod. The source holds the host cluster's data if it stores this pod. The
             search reads every key name. "" skips it.
         kubernetes_prefix, kubernetes_uid: The `--etcd-prefix` and the UID of the namespace kube-system of the
@@ -67,7 +66,6 @@ class CheckTask:
     source: Connection
     target: Connection | None = None
     target_cluster_id: str = ""
-    fence_id: int = 0
     own_pod: str = ""
     kubernetes_prefix: str = "/registry"
     kubernetes_uid: str = ""
@@ -98,7 +96,7 @@ class CheckReason(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Finding:
+class CheckFinding:
     """A blocker or a warning. `reason` is a `CheckReason`, unless the agent is from a newer release."""
 
     reason: str
@@ -135,8 +133,8 @@ class CheckResult:
     """The result of a `CheckTask`. `facts` is None only if there is a blocker."""
 
     facts: SourceFacts | None = None
-    blockers: tuple[Finding, ...] = ()
-    warnings: tuple[Finding, ...] = ()
+    blockers: tuple[CheckFinding, ...] = ()
+    warnings: tuple[CheckFinding, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -166,15 +164,12 @@ class CopyTask:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CopyResult:
-    """The result of a `CopyTask`. `revision` is exact, `fenced_at` is in RFC 3339, and `sha256` is the snapshot's."""
+    """The result of a `CopyTask`. `revision` is exact, and `fenced_at` is in RFC 3339."""
 
     fenced_at: str
     revision: int
     keys: int
     leases: int
-    etcd_version: str
-    snapshot_bytes: int
-    sha256: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -51,4 +51,5 @@ class MigrationReason(StrEnum):
     TARGET_NOT_RESET = "TargetNotReset"
     OPEN_BLOCKED = "OpenBlocked"
     OPENED_BY_HAND = "OpenedByHand"
+    OBJECT_UNREADABLE = "ObjectUnreadable"
     STATUS_REJECTED = "StatusRejected"

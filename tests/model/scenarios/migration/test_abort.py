@@ -1,11 +1,15 @@
 """An aborted cutover ends with a writable source and an empty, open target."""
 
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.core.kube.names import OLD_DATA
+from etcd_operator.clients.kube.resources import Resource
+from etcd_operator.controllers.migration.observe import Observer
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.kube.names import OLD_DATA, Manifest
 from model.scenarios.builders_migration import CANCELABLE, migration_in
 from model.simulator.migration_world import KUBEADM, MigrationWorld
 from model.simulator.operator import Fault, fault_positions
@@ -246,3 +250,76 @@ def test_copy_that_is_opened_during_an_abort_is_neither_rolled_back_nor_lifted()
     assert world.condition("Degraded") == ("True", "OpenedByHand")
     assert world.source.fences
     assert world.write()
+
+
+def test_copy_that_only_the_verify_pod_saw_open_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = migration_in("Restoring")
+    world.run_until(lambda: world.pods_named("m-verify"))
+    world.pods.stalled = {pod["metadata"]["uid"] for pod in world.pods_named("m-verify")}
+    world.run_to("Verifying")
+    assert world.status.attempt is not None
+    world.is_opened_by_hand = True
+    world.lift_fence(int(world.status.attempt.fence_id, 16))
+    world.pods.stalled.clear()
+
+    async def time_out(*_: object, **__: object) -> None:
+        raise EtcdError(ErrorKind.TIMEOUT, "timed out")
+
+    monkeypatch.setattr(Observer, "_query", time_out)
+    world.run_to("Completed")
+    assert world.condition("Degraded") == ("True", "OpenedByHand")
+    assert world.source.fences
+
+
+def test_no_command_is_offered_that_would_clear_another_fence() -> None:
+    world = migration_in("Copying")
+    world.source.fences.add(7)
+    world.run_to("Aborting")
+    assert world.condition("Degraded") == ("True", "SourceAlarm")
+    assert world.status.lift_fence_command is None
+    world.run_to("Aborted")
+    assert world.source.fences == {7}
+
+
+def test_lift_command_includes_corrected_endpoints() -> None:
+    world = migration_in("Restoring")
+    world.set_spec(cutover=False)
+    world.run_to("Aborting")
+    world.set_spec(source={"endpoints": ["https://192.0.2.9:2379"]})
+    world.reconcile_migration()
+    assert "https://192.0.2.9:2379" in (world.status.lift_fence_command or "")
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason"),
+    [
+        ("EtcdCluster", "Canceled"),
+        ("EtcdRestore", "DeadlineExceeded"),
+        ("ApiServerBinding", "Canceled"),
+        ("Secret", "DeadlineExceeded"),
+    ],
+)
+def test_unreadable_object_does_not_prevent_the_lift(monkeypatch: pytest.MonkeyPatch, kind: str, reason: str) -> None:
+    world = migration_in("Verifying", kubeadm=KUBEADM)
+    kube_type = type(world.operator.kube)
+    original = kube_type.get
+
+    async def get(kube: Any, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
+        if resource.kind == kind == "Secret":
+            raise Forbidden(status=403, reason="Forbidden", message="forbidden")
+        raw = await original(kube, resource, namespace, name)
+        return {**raw, "status": {"observedGeneration": "x"}} if raw and resource.kind == kind else raw
+
+    with monkeypatch.context() as patch:
+        patch.setattr(kube_type, "get", get)
+        world.reconcile_migration()
+        assert (world.status.phase, world.condition("Degraded")) == ("Verifying", ("True", "ObjectUnreadable"))
+        if reason == "Canceled":
+            world.set_spec(cutover=False)
+        else:
+            world.tick(700)
+        for _ in range(8):
+            world.reconcile_migration()
+            world.tick()
+        assert (world.status.phase, world.source.fences) == ("Aborting", set())
+    world.assert_aborted(reason)

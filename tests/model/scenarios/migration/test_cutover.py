@@ -181,3 +181,30 @@ def test_object_without_its_status_changes_nothing(phase: str, has_new_uid: bool
     assert set(world.migration_writes) <= {"apply status", "patch EtcdMigration"}
     assert world.condition("Degraded") == ("True", "CutoverNotRequested")
     assert world.source.fences
+
+
+def test_snapshot_claim_can_have_its_own_storage_class() -> None:
+    world = migration_in("Copying", snapshotStorageClassName="network")
+    (claim,) = world.store.all("PersistentVolumeClaim", {"externaletcd.io/migration": "m"})
+    assert claim["spec"]["storageClassName"] == "network"
+
+
+def test_pods_that_run_behind_the_fence_leave_a_failed_node_quickly() -> None:
+    world = migration_in("Restoring")
+    world.reconcile_migration()
+    for prefix in ("m-verify", "m-leases"):
+        (pod,) = world.pods_named(prefix)
+        seconds = {item["key"]: item["tolerationSeconds"] for item in pod["spec"]["tolerations"]}
+        assert seconds == {"node.kubernetes.io/not-ready": 5, "node.kubernetes.io/unreachable": 5}
+
+
+def test_open_command_is_withdrawn_while_the_proof_is_too_old() -> None:
+    world = migration_in("Switching")
+    assert "alarm disarm" in (world.status.message or "")
+    world.stop_operator(40)
+    world.reconcile_migration()
+    assert "Verifying again" in (world.status.message or "")
+    assert "alarm disarm" not in (world.status.message or "")
+    world.assert_completed()
+    fenced = next(item for item in world.status.conditions if item.type == "SourceFenced")
+    assert fenced.message.startswith("The source rejected writes at 2")

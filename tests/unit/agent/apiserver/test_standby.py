@@ -151,6 +151,23 @@ def test_agent_waits_while_one_requirement_is_missing(node: Node, state: dict[st
     assert bool(problem) == bool(reported)
 
 
+@pytest.mark.parametrize(
+    ("state", "sees_fence"),
+    [({}, True), ({"down": {LOCAL}}, True), ({"down": {LOCAL, PEER}}, False), ({"source_fence": OTHER_FENCE}, False)],
+)
+def test_heartbeat_says_whether_the_fence_is_visible(node: Node, state: dict[str, Any], sees_fence: bool) -> None:
+    assert not assert_waits(node, Clusters()).sees_fence
+    clusters = Clusters(**{"source_fence": FENCE, "target_fence": FENCE, **state})
+    assert assert_waits(node, clusters).sees_fence == sees_fence
+
+
+def test_fence_that_a_load_balancer_hides_later_is_no_longer_reported(node: Node) -> None:
+    clusters = Clusters(source_fence=FENCE)
+    clusters.events = [lambda: clusters.down.update({LOCAL, PEER})]
+    assert not assert_waits(node, clusters).sees_fence
+    assert clusters.heartbeats[0].sees_fence
+
+
 def test_copy_that_is_rolled_back_between_two_requests_does_not_count_as_open(node: Node) -> None:
     class RollingBack(Clusters):
         def alarms(self, endpoint: Endpoint) -> tuple[Alarm, ...]:

@@ -1,5 +1,6 @@
 """Tests for the parts of the migration programs that need no etcd."""
 
+import socket
 from collections.abc import AsyncGenerator
 from dataclasses import asdict, fields, replace
 from datetime import UTC, datetime
@@ -12,7 +13,7 @@ from aetcd import rpc
 
 from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.migration import assessment, copy
+from etcd_operator.agent.migration import assessment, check, copy
 from etcd_operator.agent.migration.content import encode_keys
 from etcd_operator.agent.migration.credentials import Credentials
 from etcd_operator.clients.etcd.snapshot import Block
@@ -22,10 +23,11 @@ from etcd_operator.core.etcd.model import KeyValue, Member, MemberList, MemberRe
 from etcd_operator.core.helper.protocol import Succeeded, parse_result
 from etcd_operator.core.migration.protocol import (
     MAX_RESULT_BYTES,
+    CheckFinding,
     CheckReason,
     CheckResult,
+    CheckTask,
     Connection,
-    Finding,
     SourceFacts,
     VerifyResult,
     decode_result,
@@ -59,19 +61,69 @@ def report(member_id: int, **changes: Any) -> MemberReport:
 
 
 def findings(given: list[str], answers: assessment.Answers, count: int) -> list[str]:
-    blocker = assessment.endpoint_blocker(answers, members(count))
-    warnings = assessment.endpoint_warnings(given, answers, members(count))
+    blocker = assessment.endpoint_blocker(answers, members(count), {SERVICE})
+    warnings = assessment.endpoint_warnings(given, answers, members(count), {SERVICE})
     return [finding.reason for finding in (blocker, *warnings) if finding]
 
 
 def test_pods_behind_a_service_are_preferred() -> None:
     answers = {SERVICE: report(1), **{pod(number): report(number) for number in range(3)}}
-    assert assessment.choose_endpoints([SERVICE], answers, members(3)) == (pod(0), pod(1), pod(2), SERVICE)
+    assert assessment.choose_endpoints([SERVICE], answers, members(3), {SERVICE}) == (pod(0), pod(1), pod(2), SERVICE)
     assert findings([SERVICE], answers, 3) == []
 
 
 def test_source_behind_only_a_service_is_blocked() -> None:
     assert findings([SERVICE], {SERVICE: report(0), pod(0): DOWN}, 1) == [CheckReason.ONLY_SERVICE_ENDPOINTS]
+
+
+async def test_service_is_recognized_by_any_name_or_its_address(monkeypatch: pytest.MonkeyPatch) -> None:
+    service, member = "etcd.shop.svc.cluster.local", "etcd-0.etcd.shop.svc.cluster.local"
+    forward = {
+        "etcd": (service, "10.96.0.9"),
+        "etcd.shop": (service, "10.96.0.9"),
+        "10.96.0.5": ("10.96.0.5", "10.96.0.5"),
+        "alias.example": ("alias.example", "10.96.0.5"),
+        "etcd-0.etcd": (member, "10.244.0.7"),
+        "10.244.0.7": ("10.244.0.7", "10.244.0.7"),
+        "192.0.2.1": ("192.0.2.1", "192.0.2.1"),
+    }
+    reverse = {"10.96.0.5": service, "10.244.0.7": member}
+
+    def getaddrinfo(host: str, *_: object) -> list[tuple[object, ...]]:
+        if host not in forward:
+            raise socket.gaierror
+        name, address = forward[host]
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, name, (address, 0))]
+
+    def getnameinfo(address: tuple[str, int], _: int) -> tuple[str, str]:
+        if address[0] not in reverse:
+            raise socket.gaierror
+        return reverse[address[0]], "0"
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    monkeypatch.setattr(socket, "getnameinfo", getnameinfo)
+    found = await check.find_service_urls([f"http://{host}:2379" for host in (*forward, "a.b.svc")])
+    assert set(map(assessment.host_of, found)) == {"etcd", "etcd.shop", "10.96.0.5", "alias.example", "a.b.svc"}
+
+
+def test_service_that_the_only_member_advertises_is_blocked() -> None:
+    url = "http://etcd:2379"
+    listed = MemberList(cluster_id=1, members=(Member(id=0, name="", peer_urls=(), client_urls=(url,)),))
+    assert assessment.endpoint_blocker({url: report(0)}, listed, {url}) is not None
+
+
+async def test_check_retries_the_first_connection_of_its_pod(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(check, "CONNECT_RETRY_DELAY_SECONDS", 0)
+    errors = [DOWN, DOWN]
+
+    async def status(*_: object, **__: object) -> MemberReport:
+        if errors:
+            raise errors.pop()
+        return report(0, version="3.3.0")
+
+    task = CheckTask(source=Connection(endpoints=("http://192.0.2.1:2379",)))
+    result = await check.check(task, cast(Any, SimpleNamespace(status=status)))
+    assert [blocker.reason for blocker in result.blockers] == [CheckReason.UNSUPPORTED_VERSION]
 
 
 def test_unknown_address_is_a_warning() -> None:
@@ -80,7 +132,7 @@ def test_unknown_address_is_a_warning() -> None:
 
 def test_learners_and_other_clusters_are_not_used() -> None:
     answers = {pod(0): report(0), pod(1): report(1, is_learner=True), pod(2): report(2, cluster_id=2)}
-    assert assessment.choose_endpoints([pod(0), pod(1)], answers, members(3)) == (pod(0),)
+    assert assessment.choose_endpoints([pod(0), pod(1)], answers, members(3), {SERVICE}) == (pod(0),)
     assert findings([pod(0)], answers, 3) == [CheckReason.MEMBER_UNREACHABLE]
 
 
@@ -99,12 +151,12 @@ def test_source_versions(versions: list[str], is_blocked: bool) -> None:
 
 def test_largest_check_result_fits_a_termination_message() -> None:
     urls = [f"https://{'a' * 240}{number}:2379" for number in range(16)]
-    endpoints = assessment.choose_endpoints(urls, {url: report(0) for url in urls}, members(1))
+    endpoints = assessment.choose_endpoints(urls, {url: report(0) for url in urls}, members(1), ())
     numbers: dict[str, Any] = {field.name: 2**63 for field in fields(SourceFacts) if field.type is int}
     facts = SourceFacts(
         cluster_id="f" * 16, version="3" * 64, auth_enabled=False, read_seconds=1e6, endpoints=endpoints, **numbers
     )
-    many = (Finding(reason=CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED, message='"é' * 2000),) * 6
+    many = (CheckFinding(reason=CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED, message='"é' * 2000),) * 6
     fitted = assessment.fit_result(CheckResult(facts=facts, blockers=many, warnings=many[:3]))
     message = Succeeded(asdict(fitted)).to_json()
     assert len(message.encode()) <= MAX_RESULT_BYTES

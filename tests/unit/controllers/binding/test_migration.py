@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden, Unavailable
-from etcd_operator.controllers.binding.controller import SILENCE_GRACE_SECONDS, ApiServerBindingController
+from etcd_operator.controllers.binding.controller import RESPONSE_GRACE_SECONDS, ApiServerBindingController
 from etcd_operator.controllers.binding.observe import control_plane
 from etcd_operator.controllers.binding.resources import CONTAINER, KUBE_SYSTEM, agent_name
 from etcd_operator.core.apiserver import static_pod as manifest
@@ -52,6 +52,7 @@ class StackedTenant(Tenant):
         self.restarts: list[str] = []
         self.completed: list[Task] = []
         self.problem = ""
+        self.reaches_source = True
 
     def task(self, node: str) -> Task:
         return Task.parse(secret_data(self.named("Secret", agent_name(node), KUBE_SYSTEM))[TASK_FILE])
@@ -83,7 +84,8 @@ class StackedTenant(Tenant):
         assert container == CONTAINER
         if agent["spec"]["nodeName"] in self.down or "status" not in agent:
             raise UNAVAILABLE
-        return f"{Heartbeat(state='Waiting', problem=self.problem).to_json()}\nother output\n".encode()
+        heartbeat = Heartbeat(state="Waiting", problem=self.problem, sees_fence=self.is_fenced and self.reaches_source)
+        return f"{heartbeat.to_json()}\nother output\n".encode()
 
     def put(self, kind: str, name: str, manifest: Manifest, namespace: str | None = "ns") -> None:
         assert not getattr(self, "is_fenced", False), f"{kind} {name} was written to the fenced cluster"
@@ -324,7 +326,7 @@ def test_silent_agent_is_never_confirmed_and_soon_fails(standby: Migration, is_f
     standby.tenant.down.add("n2")
     standby.run(1)
     assert standby.verdict == ("Unknown", "AgentNotResponding")
-    standby.seconds += SILENCE_GRACE_SECONDS
+    standby.seconds += RESPONSE_GRACE_SECONDS
     standby.run(2)
     assert (standby.verdict, standby.states) == (("False", "AgentNotResponding"), ["Waiting", "Failed", "Waiting"])
 
@@ -336,7 +338,7 @@ def test_unreachable_api_server_is_never_confirmed_and_soon_fails(standby: Migra
     standby.monkeypatch.setattr(standby.tenant, "get", time_out)
     standby.run(1)
     assert standby.verdict == ("Unknown", "ApiServerUnreachable")
-    standby.seconds += SILENCE_GRACE_SECONDS
+    standby.seconds += RESPONSE_GRACE_SECONDS
     standby.run(1)
     assert standby.verdict == ("False", "ApiServerUnreachable")
     assert standby.binding.status["arguments"]
@@ -412,6 +414,27 @@ def test_agent_that_cannot_confirm_the_fence_is_reported(standby: Migration) -> 
     standby.tenant.problem = "No member responds."
     standby.run(1)
     assert standby.verdict == ("False", "FenceUnconfirmed")
+
+
+def test_last_confirmation_requires_that_every_agent_sees_the_fence(standby: Migration) -> None:
+    standby.fence()
+    standby.tenant.reaches_source = False
+    standby.bind(1, migration=STANDBY | {"probe": 1})
+    assert standby.verdict == ("Unknown", "FenceUnconfirmed")
+    standby.seconds += RESPONSE_GRACE_SECONDS
+    standby.run(1)
+    assert standby.verdict == ("False", "FenceUnconfirmed")
+    standby.tenant.reaches_source = True
+    standby.run(1)
+    assert standby.verdict == READY
+
+
+def test_blocker_names_the_field_of_the_migration(migration: Migration) -> None:
+    for name in NODES:
+        migration.tenant.put("Node", name, {"metadata": {"labels": {}}}, None)
+        del migration.tenant.objects["Pod", KUBE_SYSTEM, f"kube-apiserver-{name}"]
+    migration.bind(1, migration=CHECK)
+    assert "spec.kubeadm.nodeSelector of the EtcdMigration" in migration.binding.status["message"]
 
 
 def test_return_to_check_deletes_the_agents_after_the_rollback(standby: Migration) -> None:

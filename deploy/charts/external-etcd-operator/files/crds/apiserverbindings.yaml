@@ -370,8 +370,9 @@ spec:
                       maxLength: 16
                       pattern: ^[0-9a-f]+$
                     probe:
-                      description: Change this number to request a new confirmation that every agent is alive. Then
-                        wait until ReadyForCutover is True or False for the new generation.
+                      description: Change this number to request a new confirmation that every agent is alive. Unless
+                        it is 0, every agent must also see the source's fence. Then wait until ReadyForCutover is
+                        True or False for the new generation.
                       type: integer
                       minimum: 0
                       maximum: 2147483647

@@ -133,7 +133,7 @@ class ControlPlanes:
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
         except (TooLarge, InvalidObjectError) as error:
             message = (
-                f"Cannot use a response of the target cluster ({error}). Check that spec.target.kubeadm.nodeSelector"
+                f"Cannot use a response of the target cluster ({error}). Check that kubeadm.nodeSelector"
                 " selects only control plane nodes, and that the kubeconfig points to a kube-apiserver."
             )
             return Problem(reason=Reason.TARGET_RESPONSE_INVALID, message=message)

@@ -110,10 +110,12 @@ def check_nodes_exist(observed: Observation, desired: EtcdClientConfig | None) -
         return None
     labels = ",".join(f"{key}={value}" if value else key for key, value in sorted(target.node_selector.items()))
     if not observed.nodes:
+        remedy = "Recreate the binding with a different nodeSelector."
+        if observed.binding.spec.migration:
+            remedy = "Correct spec.kubeadm.nodeSelector of the EtcdMigration."
         return Problem(
             reason=Reason.CONTROL_PLANE_NOT_FOUND,
-            message=f"No node in the target cluster has the labels {labels}. Recreate the binding with a different"
-            " nodeSelector.",
+            message=f"No node in the target cluster has the labels {labels}. {remedy}",
         )
     if not any(node.api_server for node in observed.nodes):
         return Problem(

@@ -42,7 +42,7 @@ class MigrationPlan:
     Attributes:
         problem: Makes ReadyForCutover False.
         wait: Makes ReadyForCutover Unknown if there is no problem.
-        is_silent: An agent or the API server that should respond did not.
+        is_unresponsive: An agent, the API server or the previous etcd should have responded, and did not.
         nodes: The state of each node by name.
         has_switched: At least one API server uses the EtcdCluster, which proves that it has opened.
     """
@@ -50,7 +50,7 @@ class MigrationPlan:
     steps: tuple[AgentStep, ...] = ()
     problem: Problem | None = None
     wait: Problem | None = None
-    is_silent: bool = False
+    is_unresponsive: bool = False
     nodes: Mapping[str, MigrationNodeState] = field(default_factory=dict)
     has_switched: bool = False
 
@@ -61,11 +61,11 @@ class _NodePlan:
     step: AgentStep | None = None
     problem: Problem | None = None
     wait: Problem | None = None
-    is_silent: bool = False
+    is_unresponsive: bool = False
 
 
 def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, is_overdue: bool) -> MigrationPlan:
-    """Plan one reconcile. `is_overdue` means that earlier plans were silent for too long, so silence is a problem."""
+    """Plan one reconcile. `is_overdue` means that a response has been missing for too long, which is a problem."""
     migration = observed.binding.spec.migration
     assert migration is not None
     problem = rules.find_problem(observed, desired) or _find_problem(observed, migration)
@@ -79,7 +79,7 @@ def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, i
         return _plan_standby(observed, desired, migration, is_overdue=is_overdue)
     if problem.reason in _INTERRUPTIONS:
         problem = replace(problem, transient=True)
-        plan = MigrationPlan(problem=problem if is_overdue else None, wait=problem, is_silent=True)
+        plan = MigrationPlan(problem=problem if is_overdue else None, wait=problem, is_unresponsive=True)
     else:
         plan = _report_problem(problem)
     return replace(plan, nodes=_previous_states(observed))
@@ -149,7 +149,7 @@ def _previous_states(observed: Observation) -> dict[str, MigrationNodeState]:
 
 def _find_problem(observed: Observation, migration: BindingMigration) -> Problem | None:
     """Return the first problem that only a migration has. The general rules must have passed."""
-    if problems := helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.agent"):
+    if problems := helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.kubeadm.agent"):
         return Problem(reason=Reason.INVALID_SPEC, message=sentences(*problems))
     for location, container in api_server_containers(observed):
         _, prefix = arguments.servers_and_prefix(container)
@@ -216,7 +216,7 @@ def _plan_standby(
         steps=steps if has_switched or problem is None else (),
         problem=problem,
         wait=next((plan.wait for plan in plans.values() if plan.wait), None),
-        is_silent=any(plan.is_silent for plan in plans.values()),
+        is_unresponsive=any(plan.is_unresponsive for plan in plans.values()),
         nodes={name: plan.state for name, plan in plans.items()},
         has_switched=has_switched,
     )
@@ -253,9 +253,28 @@ def _plan_waiting_node(
             " had started. Wait until the cluster is ready, then repeat the cutover."
         )
         return _NodePlan("Failed", problem=Problem(reason=Reason.SETTINGS_CHANGED, message=message))
-    if node.heartbeat is not None:
-        return _plan_running(node)
-    return _plan_silent(observed, node, agent, is_overdue=is_overdue)
+    if node.heartbeat is None:
+        return _plan_unresponsive(observed, node, agent, is_overdue=is_overdue)
+    plan = _plan_running(node)
+    if plan.state == "Waiting" and not plan.problem and not node.heartbeat.sees_fence and _is_confirming(observed):
+        return _plan_unconfirmed_fence(node, is_overdue=is_overdue)
+    return plan
+
+
+def _is_confirming(observed: Observation) -> bool:
+    """Return whether the migration has asked for the last confirmation before it opens the target."""
+    migration = observed.binding.spec.migration
+    return migration is not None and migration.probe != 0 and not has_opened(observed)
+
+
+def _plan_unconfirmed_fence(node: ControlPlaneNode, *, is_overdue: bool) -> _NodePlan:
+    message = (
+        f"The agent on node {node.name} cannot see the fence on the previous etcd, so its API server would not switch."
+        " A load balancer may have stopped forwarding to the fenced members. Let the node reach the members' advertised"
+        " client URLs, then repeat the cutover."
+    )
+    problem = Problem(reason=Reason.FENCE_UNCONFIRMED, message=message)
+    return _NodePlan("Waiting", problem=problem if is_overdue else None, wait=problem, is_unresponsive=True)
 
 
 def _plan_late_node(observed: Observation, node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
@@ -312,7 +331,7 @@ def _plan_running(node: ControlPlaneNode) -> _NodePlan:
     return _NodePlan("Waiting", problem=Problem(reason=Reason.FENCE_UNCONFIRMED, message=message))
 
 
-def _plan_silent(observed: Observation, node: ControlPlaneNode, agent: Pod, *, is_overdue: bool) -> _NodePlan:
+def _plan_unresponsive(observed: Observation, node: ControlPlaneNode, agent: Pod, *, is_overdue: bool) -> _NodePlan:
     """Plan a node whose agent has no recent heartbeat."""
     previous = _previous_states(observed).get(node.name, "Pending")
     pod = f"Pod kube-system/{agent.name} on node {node.name}"
@@ -331,5 +350,5 @@ def _plan_silent(observed: Observation, node: ControlPlaneNode, agent: Pod, *, i
     message = f"{pod} does not report, so its API server would not switch. Check the node, then repeat the cutover."
     problem = Problem(reason=Reason.AGENT_NOT_RESPONDING, message=message)
     if is_overdue:
-        return _NodePlan("Failed", problem=problem, is_silent=True)
-    return _NodePlan(previous, wait=problem, is_silent=True)
+        return _NodePlan("Failed", problem=problem, is_unresponsive=True)
+    return _NodePlan(previous, wait=problem, is_unresponsive=True)

@@ -117,11 +117,15 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
         competes = other.cluster == binding.cluster and (binding.workload is None or other.workload != binding.workload)
         has_precedence = other.has_claim or other.age < binding.age
         if competes and has_precedence and _prefixes_overlap(other.prefix, binding.prefix):
+            remedy = (
+                "Recreate this binding with a spec.prefix that does not overlap. Otherwise, it takes over that data"
+                " when the other binding is deleted."
+            )
+            if observed.binding.spec.migration:
+                remedy = "Migrate to an EtcdCluster that nothing else uses."
             return Problem(
                 reason=Reason.PREFIX_CONFLICT,
-                message=f"{_describe_prefix_use(binding, other)} of {cluster_name(observed)}. Recreate this binding"
-                " with a spec.prefix that does not overlap. Otherwise, it takes over that data when the other binding"
-                " is deleted.",
+                message=f"{_describe_prefix_use(binding, other)} of {cluster_name(observed)}. {remedy}",
             )
     return None
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.migration import Finding
 from etcd_operator.api.restore import EtcdRestore
-from etcd_operator.controllers.migration.plan.findings import find_pod_blockers
+from etcd_operator.controllers.migration.plan.findings import find_pod_blockers, find_unreadable_object
 from etcd_operator.controllers.migration.plan.helpers import (
     active_pods,
     delete_binding,
@@ -25,8 +25,8 @@ from etcd_operator.controllers.migration.plan.steps import (
     delete_resource,
     enter,
 )
-from etcd_operator.controllers.migration.resources import source_connection
-from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.controllers.migration.resources import lift_connection
+from etcd_operator.controllers.migration.state import Observation, has_other_alarm
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
@@ -46,18 +46,25 @@ LIFT_TIMEOUT = timedelta(seconds=60)
 #: How long the deletion of the copy pod can be overdue before the status reports it.
 _COPY_POD_GRACE_PERIOD = timedelta(seconds=20)
 _MANUAL_LIFT_HINT = "The operator retries. To lift the fence yourself, run the command in status.liftFenceCommand."
+_OTHER_ALARM_HINT = (
+    "The operator retries. The source has another alarm, which `etcdctl alarm disarm` would also clear. Check "
+    "`etcdctl alarm list` before you lift the fence yourself."
+)
 
 
 def plan_aborting(observed: Observation) -> Plan:
     """Lift the source's fence, and return the target to empty and open."""
+    unreadable = find_unreadable_object(observed)
     if observed.status.opened_at:
         steps = (*delete_pods(observed), *_delete_restore(observed.restore))  # This withdraws a pending rollback.
-        return Plan(steps=steps) if steps else _finish(observed)
+        return Plan(steps=steps, problem=unreadable) if steps or unreadable else _finish(observed)
     if observed.is_copy_open:
         return _keep_open_target(observed)
     source = _lift_source(observed)
     if source and source.changes:
         return source
+    if unreadable:  # Only the lift is safe without the other objects.
+        return replace(source, problem=source.problem or unreadable) if source else Plan(problem=unreadable)
     target = _reset_target(observed)
     cleanup = delete_binding(observed)
     if source is None:
@@ -108,26 +115,25 @@ def _lift_source(observed: Observation) -> Plan | None:
         "source": as_json(observed.migration.spec.source),
         "settings": settings_digest(observed.builder.settings),
     }
-    mark = digest(inputs)
-    pods = active_pods(observed, Purpose.MIGRATION_LIFT, mark)
+    task_id = digest(inputs)
+    pods = active_pods(observed, Purpose.MIGRATION_LIFT, task_id)
     if copy_pod is None and any(isinstance(helper_status(pod), Succeeded) for pod in pods):
         return enter("Aborting", attempt=attempt.model_copy(update={"lifted_at": observed.at}))
     steps = delete_pods(observed, keep=pods[-2:])
     if not pods or pods[-1].age(observed.at) >= (LIFT_INTERVAL if has_finished(pods[-1]) else LIFT_TIMEOUT):
-        steps = (*_start_lift(observed, mark), *steps)
+        steps = (*_start_lift(observed, task_id), *steps)
     problem = _find_lift_problem(observed, pods) or _find_stuck_copy_pod(observed, copy_pod)
     return Plan(steps=steps, waiting="Lifting the source's fence.", problem=problem)
 
 
-def _start_lift(observed: Observation, mark: str) -> tuple[Step, ...]:
-    # The user may have corrected the endpoints. The cluster ID keeps the pod from changing another etcd.
-    endpoints = (*observed.source.endpoints, *observed.migration.spec.source.endpoints)
+def _start_lift(observed: Observation, task_id: str) -> tuple[Step, ...]:
+    # The cluster ID keeps the pod from changing another etcd.
     task = LiftTask(
-        source=source_connection(observed.migration, endpoints),
+        source=lift_connection(observed.migration, observed.source),
         source_cluster_id=observed.source.cluster_id,
         fence_id=observed.fence.member_id,
     )
-    return start_pod(observed, task, mark)
+    return start_pod(observed, task, task_id)
 
 
 def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None:
@@ -142,7 +148,7 @@ def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None
     if not causes:
         return None
     message = sentences("The source may still reject writes, because its fence cannot be lifted", causes[0])
-    message = sentences(message, _MANUAL_LIFT_HINT)
+    message = sentences(message, _OTHER_ALARM_HINT if has_other_alarm(observed.attempt) else _MANUAL_LIFT_HINT)
     if observed.is_terminating:
         message += " After that, you can remove the finalizer of this EtcdMigration."
     return Problem(reason=MigrationReason.LIFT_FAILED, message=message)

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from etcd_operator.controllers.migration.plan.helpers import (
+    abort_reason,
     delete_pods,
     failure_of,
     find_start_problem,
@@ -15,7 +16,7 @@ from etcd_operator.controllers.migration.plan.verify import Comparison, compare
 from etcd_operator.controllers.migration.resources import attempt_name, source_connection
 from etcd_operator.controllers.migration.state import Observation, deadline_of
 from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.helper.protocol import ErrorCode, Succeeded
+from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.timestamps import timestamp_or
@@ -31,9 +32,13 @@ def plan_fenced_phase(observed: Observation) -> Plan:
     if observed.rejection:
         return abort(observed, MigrationReason.REQUEST_REJECTED, observed.rejection)
     plan = _plan_copying(observed) if observed.status.phase == "Copying" else _plan_restoring(observed)
+    return enforce_deadline(observed, plan)
+
+
+def enforce_deadline(observed: Observation, plan: Plan) -> Plan:
+    """Return the plan, or an abort if `spec.fenceTimeout` has expired."""
     deadline = deadline_of(observed.migration, observed.attempt)
-    assert deadline is not None
-    if observed.at < deadline or plan.changes.get("phase") == "Aborting":
+    if deadline is None or observed.at < deadline or plan.changes.get("phase") == "Aborting":
         return plan
     message = (
         f"The cutover was still in the phase {observed.status.phase} when spec.fenceTimeout "
@@ -59,13 +64,13 @@ def _find_target_change(observed: Observation) -> Problem | None:
 def _find_control_plane_problem(observed: Observation) -> Problem | None:
     if observed.migration.spec.kubeadm is None:
         return None
-    binding, verdict = observed.binding, observed.binding_verdict
+    binding, readiness = observed.binding, observed.binding_readiness
     instructions = standby_instructions(observed, observed.source.cluster_id)
     if binding is None or binding.metadata.deletion_timestamp or binding.spec.migration != instructions:
         message = f"ApiServerBinding {observed.migration.metadata.name} was deleted or changed."
         return Problem(reason=MigrationReason.CONTROL_PLANE_NOT_READY, message=message)
-    if verdict and verdict.status == "False":
-        return Problem(reason=MigrationReason.CONTROL_PLANE_NOT_READY, message=verdict.message)
+    if readiness and readiness.status == "False":
+        return Problem(reason=MigrationReason.CONTROL_PLANE_NOT_READY, message=readiness.message)
     return None
 
 
@@ -94,9 +99,7 @@ def _plan_copying(observed: Observation) -> Plan:
     if pod.is_terminating:
         return abort(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} was deleted.")
     if failure := failure_of(pod):
-        is_lifted = failure.code == ErrorCode.FENCE_LIFTED
-        reason = MigrationReason.FENCE_LIFTED if is_lifted else MigrationReason.COPY_FAILED
-        return abort(observed, reason, failure.message)
+        return abort(observed, abort_reason(failure, MigrationReason.COPY_FAILED), failure.message)
     if has_finished(pod):
         return abort(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} reported no result.")
     return Plan(problem=find_start_problem(observed, pod))
@@ -161,11 +164,11 @@ def _confirm(observed: Observation, comparison: Comparison) -> Plan | None:
     if comparison.proof is None:
         return plan
     if observed.migration.spec.kubeadm:
-        probe = int(digest({"pod": comparison.proof_pod})[:7], 16)
+        probe = int(digest({"pod": comparison.proof_pod})[:7], 16) + 1  # 0 would not check the fence.
         instructions = standby_instructions(observed, observed.source.cluster_id).model_copy(update={"probe": probe})
         steps = instruct_binding(observed, instructions)
-        if steps or observed.binding_verdict is None:
-            waiting = "The data is equal. Waiting for the node agents to confirm that they are alive."
+        if steps or observed.binding_readiness is None:
+            waiting = "The data is equal. Waiting for the node agents to confirm that they see the source's fence."
             return replace(plan, steps=(*steps, *plan.steps), waiting=waiting)
     if observed.target is None or observed.target.cluster_id != comparison.proof.cluster_id:
         return replace(plan, waiting=f"The data is equal. Waiting for the target to respond. {observed.target_error}")

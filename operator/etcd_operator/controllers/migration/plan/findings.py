@@ -26,6 +26,15 @@ def _problem(reason: MigrationReason, *messages: str | None, transient: bool = F
     return Problem(reason=reason, message=sentences(*messages), transient=transient)
 
 
+def find_unreadable_object(observed: Observation) -> Problem | None:
+    """Return the problem of the first object that could not be read."""
+    if not observed.unreadable:
+        return None
+    name = min(observed.unreadable)
+    action = "Correct the object, or the operator's permissions."
+    return _problem(MigrationReason.OBJECT_UNREADABLE, f"Cannot read {name}", observed.unreadable[name], action)
+
+
 def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
     """Yield the problems that keep a helper pod from reaching the source."""
     if not observed.image:
@@ -33,7 +42,7 @@ def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
         yield _problem(MigrationReason.IMAGE_UNKNOWN, message)
     source = observed.migration.spec.source
     for field, reference in (("tlsRef", source.tls_ref), ("passwordRef", source.password_ref)):
-        if reference is None:
+        if reference is None or f"Secret {reference.name}" in observed.unreadable:
             continue
         subject = f"Secret {reference.name} in spec.source.{field}"
         secret = observed.secrets.get(reference.name)

@@ -12,15 +12,15 @@ from etcd_operator.controllers.migration.plan.steps import (
     delete_resource,
 )
 from etcd_operator.controllers.migration.state import Observation
-from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.helper.protocol import Failed
+from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import describe_start_problem, has_finished, helper_status
 from etcd_operator.core.kube.compare import digest, with_hash
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import DIGEST
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD
-from etcd_operator.core.migration.protocol import MigrationTask
+from etcd_operator.core.migration.protocol import CheckReason, MigrationTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
@@ -32,19 +32,20 @@ def pod_name(observed: Observation, purpose: Purpose) -> str:
     return f"{observed.migration.metadata.name}-{purpose.removeprefix('migration-')}-{suffix}"
 
 
-def start_pod(observed: Observation, task: MigrationTask, mark: str) -> tuple[Step, ...]:
+def start_pod(observed: Observation, task: MigrationTask, task_id: str) -> tuple[Step, ...]:
     """Create the pod for a task, after the NetworkPolicy that it may need."""
     builder = observed.builder
-    create = Create(builder.pod(pod_name(observed, Purpose(task.subcommand)), task, mark))
-    policy = builder.policy()
+    create = Create(builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id))
+    # Without the target's settings, the existing policy stays as it is.
+    policy = None if observed.unreadable else builder.policy()
     if policy is None or (observed.policy and observed.policy.annotations.get(DIGEST) == digest(policy)):
         return (create,)
     return (ApplyPolicy(with_hash(policy)), create)
 
 
-def active_pods(observed: Observation, purpose: Purpose, mark: str) -> list[Pod]:
+def active_pods(observed: Observation, purpose: Purpose, task_id: str) -> list[Pod]:
     """Return the pods of one task that are not terminating, from the oldest to the newest."""
-    return [pod for pod in observed.pods_for(purpose, mark) if not pod.is_terminating]
+    return [pod for pod in observed.pods_for(purpose, task_id) if not pod.is_terminating]
 
 
 def delete_pods(observed: Observation, *, keep: Iterable[Pod] = ()) -> tuple[Step, ...]:
@@ -59,6 +60,13 @@ def failure_of(pod: Pod) -> Failed | None:
     return status if isinstance(status, Failed) and has_finished(pod) else None
 
 
+def abort_reason(failure: Failed, default: str) -> str:
+    """Return the reason for the abort that a pod's error causes."""
+    if failure.code == ErrorCode.FENCE_LIFTED:
+        return MigrationReason.FENCE_LIFTED
+    return CheckReason.SOURCE_ALARM if failure.code == ErrorCode.SOURCE_ALARM else default
+
+
 def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
     """Return why an unfinished pod makes no progress. A new pod may only be waiting for its volume."""
     if has_finished(pod) or pod.age(observed.at) <= WARNING_GRACE_PERIOD:
@@ -67,6 +75,11 @@ def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
     if not cause:
         return None
     hint = f"To change the pod, set spec.helpers in EtcdCluster {observed.cluster_name}."
+    if task_of(pod, Purpose.MIGRATION_COPY) and observed.claim and observed.claim.phase != "Bound":
+        hint += (
+            f" PersistentVolumeClaim {observed.claim.name} is not bound. If its StorageClass cannot provide a volume,"
+            " cancel the cutover, and set spec.snapshotStorageClassName in this EtcdMigration."
+        )
     return Problem(reason=MigrationReason.POD_PENDING, message=sentences(f"Pod {pod.name} is waiting", cause, hint))
 
 
@@ -83,7 +96,7 @@ def standby_instructions(observed: Observation, source_cluster_id: str) -> Bindi
 
 
 def instruct_binding(observed: Observation, instructions: BindingMigration) -> tuple[Step, ...]:
-    """Return the steps after which the binding has these instructions. Its verdict is outdated until there are none."""
+    """Return the steps after which the binding has these instructions. Its status is outdated until there are none."""
     binding = observed.binding
     if binding is None:
         return (Create(observed.builder.binding(instructions)),)

@@ -64,9 +64,9 @@ def plan_preflight(observed: Observation) -> Plan:
         return start_cutover(observed) if observed.status.cutover_allowed else _refuse_cutover()
     preflight = run_checks(observed)
     steps, waiting = check_control_plane(observed)
-    verdict = observed.binding_verdict if not steps and not waiting else None
-    if verdict and verdict.status == "False":
-        blocker = Problem(reason=verdict.reason, message=verdict.message)
+    readiness = observed.binding_readiness if not steps and not waiting else None
+    if readiness and readiness.status == "False":
+        blocker = Problem(reason=readiness.reason, message=readiness.message)
         preflight = replace(preflight, blockers=(*preflight.blockers, blocker))
     phase = "ReadyForCutover" if preflight.source and not waiting else "Checking"
     changes = {"phase": "Blocked" if preflight.blockers else phase, "cutover_allowed": True}
@@ -96,7 +96,7 @@ def start_cutover(observed: Observation) -> Plan:
 
 
 def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:
-    """Return the steps that keep the binding in stage Check, and what its verdict waits for, or ""."""
+    """Return the steps that keep the binding in stage Check, and what its check waits for, or ""."""
     binding, name = observed.binding, observed.migration.metadata.name
     waiting = f"Waiting for ApiServerBinding {name} to check the control plane."
     if is_binding_outdated(observed) or (binding and binding.metadata.deletion_timestamp):
@@ -104,7 +104,7 @@ def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:
     if observed.migration.spec.kubeadm is None or observed.name_conflicts or observed.cluster is None:
         return (), ""
     steps = instruct_binding(observed, BindingMigration(name=name, stage="Check"))
-    return steps, waiting if steps or observed.binding_verdict is None else ""
+    return steps, waiting if steps or observed.binding_readiness is None else ""
 
 
 def report(observed: Observation, preflight: Preflight) -> dict[str, Any]:
@@ -126,8 +126,8 @@ def run_checks(observed: Observation) -> Preflight:
     task = _check_task(observed)
     if pod_blockers or task is None:
         return Preflight(steps=delete_pods(observed), blockers=tuple(blockers))
-    mark = _check_mark(observed, task)
-    pods = active_pods(observed, Purpose.MIGRATION_CHECK, mark)
+    task_id = _check_task_id(observed, task)
+    pods = active_pods(observed, Purpose.MIGRATION_CHECK, task_id)
     finished = [pod for pod in pods if has_finished(pod)][-1:]
     running = [pod for pod in pods if not has_finished(pod) and pod.age(observed.at) < MAX_CHECK_INTERVAL][-1:]
     preflight = _evaluate_check(observed, finished[0]) if finished else Preflight()
@@ -138,7 +138,7 @@ def run_checks(observed: Observation) -> Preflight:
     can_start = not running and all(blocker.reason != MigrationReason.TARGET_NOT_READY for blocker in blockers)
     if can_start and (not finished or _is_due(observed, finished[0], preflight)):
         own_pod = f"{observed.migration.metadata.namespace}/{pod_name(observed, Purpose.MIGRATION_CHECK)}"
-        steps += start_pod(observed, replace(task, own_pod=own_pod), mark)
+        steps += start_pod(observed, replace(task, own_pod=own_pod), task_id)
     return replace(preflight, steps=steps, blockers=(*blockers, *preflight.blockers))
 
 
@@ -155,12 +155,12 @@ def _check_task(observed: Observation) -> CheckTask | None:
     if migration.spec.kubeadm is None:
         return task
     kubernetes_uid = observed.binding.status.cluster_uid if observed.binding else None
-    if kubernetes_uid is None and observed.binding_verdict is None:
+    if kubernetes_uid is None and observed.binding_readiness is None:
         return None
     return replace(task, kubernetes_prefix=migration.spec.kubeadm.prefix, kubernetes_uid=kubernetes_uid or "")
 
 
-def _check_mark(observed: Observation, task: CheckTask) -> str:
+def _check_task_id(observed: Observation, task: CheckTask) -> str:
     """Identify everything that can change the result. Each attempt gets its own check."""
     inputs = {
         "task": repr(task),

@@ -39,9 +39,14 @@ def _find_blocker(observed: Observation, preflight: Preflight) -> Plan | None:
             "Confirm that it is the right source."
         )
         return abort(observed, MigrationReason.SOURCE_REPLACED, message)
-    verdict = observed.binding_verdict
-    if verdict and verdict.status == "False" and observed.binding and not observed.binding.metadata.deletion_timestamp:
-        return abort(observed, verdict.reason, verdict.message)
+    readiness = observed.binding_readiness
+    if (
+        readiness
+        and readiness.status == "False"
+        and observed.binding
+        and not observed.binding.metadata.deletion_timestamp
+    ):
+        return abort(observed, readiness.reason, readiness.message)
     return None
 
 
@@ -75,7 +80,7 @@ def _start_node_agents(observed: Observation, source_cluster_id: str) -> Plan | 
         return None
     steps = instruct_binding(observed, standby_instructions(observed, source_cluster_id))
     is_deleted = observed.binding is not None and observed.binding.metadata.deletion_timestamp is not None
-    if steps or is_deleted or observed.binding_verdict is None:
+    if steps or is_deleted or observed.binding_readiness is None:
         return Plan(steps=steps, waiting="Waiting for an agent to start on every control plane node.")
     return None
 

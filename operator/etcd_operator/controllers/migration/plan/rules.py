@@ -8,7 +8,8 @@ from dataclasses import replace
 
 from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
 from etcd_operator.controllers.migration.plan.abort import plan_aborting, running_copy_pod
-from etcd_operator.controllers.migration.plan.cutover import plan_fenced_phase
+from etcd_operator.controllers.migration.plan.cutover import enforce_deadline, plan_fenced_phase
+from etcd_operator.controllers.migration.plan.findings import find_unreadable_object
 from etcd_operator.controllers.migration.plan.helpers import delete_binding, delete_pods
 from etcd_operator.controllers.migration.plan.preflight import plan_preflight, start_cutover
 from etcd_operator.controllers.migration.plan.prepare import plan_preparing
@@ -40,6 +41,8 @@ def plan_migration(observed: Observation) -> Plan:
 
 def _plan_phase(observed: Observation) -> Plan:
     match observed.status.phase:
+        case phase if phase in CANCELABLE_PHASES and observed.unreadable:
+            return enforce_deadline(observed, Plan(problem=find_unreadable_object(observed)))
         case "Preparing":
             return plan_preparing(observed)
         case "Copying" | "Restoring" | "Verifying":

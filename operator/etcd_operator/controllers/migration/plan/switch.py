@@ -26,7 +26,7 @@ def plan_switching(observed: Observation) -> Plan:
     if observed.cluster is None:
         return _blocked(f"{subject} was deleted", _MANUAL_LIFT_HINT)
     if observed.target is None:
-        return _blocked(f"{subject} does not respond", observed.target_error)
+        return _blocked(f"{subject} does not respond", observed.target_error, "Do not lift the source's fence.")
     if not observed.is_target_fenced:
         return _blocked(f"{subject} no longer has the verified copy", _MANUAL_LIFT_HINT)
     if cause := describe_restore_failure(observed):

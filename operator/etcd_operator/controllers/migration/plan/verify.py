@@ -5,6 +5,7 @@ from datetime import timedelta
 
 from etcd_operator.api.migration import Verification
 from etcd_operator.controllers.migration.plan.helpers import (
+    abort_reason,
     active_pods,
     delete_pods,
     failure_of,
@@ -15,7 +16,7 @@ from etcd_operator.controllers.migration.plan.steps import Step
 from etcd_operator.controllers.migration.resources import source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.helper.protocol import ErrorCode, Succeeded
+from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import LeasesTask, VerifyResult, VerifyTask, decode_result
@@ -88,10 +89,7 @@ def _find_mismatch(pod: Pod) -> Problem | None:
         return Problem(reason=MigrationReason.VERIFICATION_FAILED, message=f"Pod {pod.name} reported no result.")
     if failure is None or failure.retryable:
         return None
-    reason = MigrationReason.VERIFICATION_FAILED
-    if failure.code == ErrorCode.FENCE_LIFTED:
-        reason = MigrationReason.FENCE_LIFTED
-    return Problem(reason=reason, message=failure.message)
+    return Problem(reason=abort_reason(failure, MigrationReason.VERIFICATION_FAILED), message=failure.message)
 
 
 def _recent_proof(observed: Observation, pod: Pod) -> Verification | None:
