@@ -435,7 +435,7 @@ spec:
                   description: |-
                     Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
 
-                    The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence.
+                    The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence. It is refused after the copy has been opened.
                   type: boolean
                   x-kubernetes-validations:
                     - message: 'is immutable: delete this EtcdRestore and create another'

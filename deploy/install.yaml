@@ -6294,7 +6294,8 @@ spec:
 
 
                   The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the
-                  restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence.'
+                  restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence.
+                  It is refused after the copy has been opened.'
                 type: boolean
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this EtcdRestore and create another'

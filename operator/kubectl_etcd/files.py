@@ -56,7 +56,10 @@ def read_pem(path: Path, kind: Literal["CERTIFICATE", "PRIVATE KEY"], *, flag: s
 
 
 def check_snapshot(path: Path, *, sha256: str | None, allow_missing_checksum: bool) -> tuple[int, str]:
-    """Check a snapshot file as a restore does. Return its size in bytes and its SHA-256. Raises `CommandError`."""
+    """Check a snapshot file's format and checksums. Return its size in bytes and its SHA-256. Raises `CommandError`.
+
+    The restore checks the version, the quota and the free space later, because those need the unpacked database.
+    """
     if not path.is_file():
         cause = "is not a regular file" if path.exists() else "does not exist"
         raise CommandError(f"{path} {cause}. Pass the file that etcdctl snapshot save wrote.")

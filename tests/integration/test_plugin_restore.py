@@ -17,6 +17,7 @@ from integration.kubectl import Kubectl
 from integration.test_plugin import assert_one_line_error, kubectl, plugin, running, set_status
 from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
+from support.restores import LONG_AGO, REQUEST_ID, manifest
 
 __all__ = ["kubectl", "plugin"]
 pytestmark = pytest.mark.slow
@@ -131,3 +132,11 @@ def test_nothing_is_created_for_a_bad_file_or_without_confirmation(
     assert "allowMissingChecksum: true" in plugin.run(*command, "--allow-missing-checksum", "--dry-run")
     assert "Pass --yes" in plugin.try_run(*command, "--allow-missing-checksum").stderr
     assert kubectl.ok("get", "pods,pvc,etcdrestores", "-o", "name") == ""
+
+
+def test_restore_of_a_migration_is_not_rolled_back(plugin: Plugin, kubectl: Kubectl) -> None:
+    raw = manifest(forMigration=True, safetySnapshot=False)
+    kubectl.ok("create", "-f", "-", stdin={**raw, "metadata": {"name": raw["metadata"]["name"]}})
+    progress = {"id": REQUEST_ID, "phase": "Completed", "message": "Done.", "since": LONG_AGO}
+    set_status(kubectl, "etcdcluster/a", {"restore": progress})
+    assert_one_line_error(plugin.try_run("restore", "a", "--rollback", "--yes"), "belongs to an EtcdMigration")

@@ -122,7 +122,8 @@ class EtcdRestoreSpec(ApiModel):
     """Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
 
     The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It
-    must be fenced beforehand. A rollback returns to the previous data and lifts the fence.
+    must be fenced beforehand. A rollback returns to the previous data and lifts the fence. It is refused after the
+    copy has been opened.
     """
 
 

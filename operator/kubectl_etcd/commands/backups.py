@@ -169,6 +169,11 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
         raise CommandError(f"Only the latest restore, {restore.metadata.name}, can be rolled back.")
     if restore.status.phase == "RolledBack":
         raise CommandError(f"The latest restore, {restore.metadata.name}, has already been rolled back.")
+    if restore.spec.for_migration:
+        raise CommandError(
+            f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
+            "cluster empty. To cancel an unfinished migration, set its spec.cutover to false."
+        )
     changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
     result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)

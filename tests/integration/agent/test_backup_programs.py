@@ -18,6 +18,7 @@ import pytest
 from devtools.s3_server import S3Server
 from etcd_operator.agent.backup.source import compacted_revision
 from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.backup.store_access import store_access
@@ -212,13 +213,21 @@ async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: BackupHarnes
     ],
 )
 async def test_store_errors_have_short_messages(
-    bench: BackupHarness, differs: dict[str, str], keys: dict[str, str], expected_text: str
+    bench: BackupHarness,
+    monkeypatch: pytest.MonkeyPatch,
+    differs: dict[str, str],
+    keys: dict[str, str],
+    expected_text: str,
 ) -> None:
     environ = await bench.environ("refused", **differs)
     result = await run("save", {**environ, **keys}, bench.folder / "save.json")
     assert result.code == EXIT_RETRYABLE
     assert expected_text in result.output["error"]["message"]
     assert len(result.output["error"]["message"]) < 200
+    for name, value in {**environ, **keys}.items():
+        monkeypatch.setenv(name, value)
+    with pytest.raises(StoreError, match=expected_text):  # An import starts with this request.
+        await anext(open_store(environ).read("snapshot.db"))
 
 
 async def test_untrusted_s3_certificate_is_rejected(bench: BackupHarness) -> None:

@@ -22,7 +22,9 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.formats import detect_format, unpack_database
 from etcd_operator.core.snapshot.space import required_bytes
 
-_OPT_IN = " To accept the copy, set snapshot.path and snapshot.allowMissingChecksum: true in the location."
+#: `spec.from` of an EtcdRestore is immutable.
+_WHERE = "in a new EtcdRestore or, for a new cluster, in spec.bootstrap.from.location of the EtcdCluster"
+_OPT_IN = f" To accept the copy, set snapshot.path and snapshot.allowMissingChecksum: true {_WHERE}."
 
 
 async def import_snapshot(
@@ -42,7 +44,7 @@ async def import_snapshot(
                 raise InvalidSnapshotError(
                     ErrorCode.DIGEST_MISMATCH,
                     f"The file has the SHA-256 digest {sha256}, not {options.sha256}. Upload it again, or set "
-                    "snapshot.sha256 to the digest of the file as it is stored.",
+                    f"snapshot.sha256 to the digest of the stored file {_WHERE}.",
                 )
             await asyncio.to_thread(_unpack, download, path, options)
             return await asyncio.to_thread(_describe, path, quota_bytes) | {"snapshot_sha256": sha256}

@@ -114,7 +114,8 @@ class Bucket:
         """Read ahead with range requests, each of which is retried separately."""
         path = self._prefix + name
         with translate_store_errors(path):
-            size = (await obstore.head_async(self._store, path))["size"]
+            # The response to HEAD has no body that explains an error. The content of this response is discarded.
+            size = (await obstore.get_async(self._store, path)).meta["size"]
         pending: list[asyncio.Task[bytes]] = []
         try:
             for start in range(0, size, READ_CHUNK_BYTES):

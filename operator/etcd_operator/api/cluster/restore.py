@@ -55,6 +55,8 @@ class RestoreRequest(ApiModel):
 RestorePhase = Literal["Staging", "Stopping", "Starting", "Completed", "Failed", "RollingBack", "RolledBack"]
 #: The value of `RestoreProgress.reason` that distinguishes a failed rollback from a failure of its restore.
 ROLLBACK_FAILED = "RollbackFailed"
+#: The value of `RestoreProgress.reason` for a request that failed or was canceled earlier, and does not run again.
+RESTORE_ABANDONED = "RestoreAbandoned"
 
 
 class RestoreProgress(ApiModel):

@@ -1,6 +1,7 @@
 """Computes the status of an EtcdRestore from one observation and the planned step."""
 
 from etcd_operator.api.base import Condition
+from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus, RestoreSource
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.restore.plan import RestoreStep, TakeSnapshot, snapshot_in_progress
@@ -127,15 +128,15 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
     progress = observed.progress
     if progress is None or (progress.phase == "Completed" and observed.restore.spec.rollback):
         return f"Waiting for EtcdCluster {observed.cluster_name} to process the request."
-    message = sentences(progress.message)
+    message, spec = sentences(progress.message), observed.restore.spec
     if progress.error and progress.phase != "Failed":
         if progress.error not in message:
             message += f" The restore is blocked: {sentences(progress.error)}"
         message += " The restore continues when the cause is fixed."
-    elif progress.phase == "Failed" and observed.restore.spec.from_.location and not progress.cluster_id:
-        if not observed.restore.spec.for_migration and "different name" not in message:
+    elif progress.phase == "Failed" and spec.from_.location and not progress.cluster_id:
+        if not spec.for_migration and progress.reason != RESTORE_ABANDONED:
             message += " To try again, create an EtcdRestore with a different name."
-    elif progress.phase == "Completed" and observed.restore.spec.cluster_ref:
+    elif progress.phase == "Completed" and spec.cluster_ref and not spec.for_migration:
         message += " To return to the previous data, set spec.rollback to true."
         if snapshot:
             message += f" EtcdBackup {snapshot} also contains the previous data."

@@ -12,6 +12,8 @@ from model.scenarios.builders_restore import FAULTS, run_until_restore_state, ru
 from model.simulator.operator import Fault
 from model.simulator.restores import Backup
 from model.simulator.world import World
+from support.fakes.upgrades import change_member_pod
+from support.records import record_fields
 
 FENCE, LATER_FENCE = fence_id("first"), fence_id("second")
 SOURCE_REVISION = 500
@@ -44,6 +46,21 @@ def start_restored_members(world: World, previous_id: str) -> None:
     run_until(world, lambda: world.store.all("StatefulSet")[0]["spec"]["replicas"] > 0)
     for _ in range(10):
         world.tick()
+
+
+def set_frozen(world: World, *, frozen: bool) -> None:
+    for process in world.etcd.processes.values():
+        process.frozen = process.passes_liveness = frozen
+
+
+def run_until_phase(world: World, phase: str) -> None:
+    """Run until the record of the restore or rollback has this phase. "" does nothing."""
+    if phase:
+        run_until(world, lambda: recorded_phase(world) == phase)
+
+
+def recorded_phase(world: World) -> str | None:
+    return record_fields(world.store.get("ConfigMap", "a-config")).get("restore", {}).get("phase")
 
 
 def status(world: World) -> dict[str, object]:
@@ -295,15 +312,131 @@ def test_fence_raised_before_the_operator_sees_the_restored_members_stays(backup
     world.close()
 
 
-def test_rollback_of_an_ordinary_restore_keeps_the_fence_of_the_previous_data() -> None:
+def test_restore_without_a_quorum_removes_the_fence_and_its_rollback_returns_it() -> None:
     world = steady_cluster(members=1)
     world.back_up("old")
     fenced(world)
+    set_frozen(world, frozen=True)
     world.request_restore("one", "old")
+    run_until_restore_state(world, "Starting")
     world.expected_fences.clear()
     world.settle()
     world.request_restore("one", rollback=True)
     world.expected_fences.add(FENCE)
     world.settle()
     assert world.restore["phase"] == "RolledBack"
+    world.close()
+
+
+@pytest.mark.parametrize("phase", ["", "Staging", "Stopping"])
+@pytest.mark.parametrize("rollback", [False, True])
+def test_ordinary_restore_or_rollback_does_not_remove_a_fence(phase: str, rollback: bool) -> None:
+    world = steady_cluster(members=1)
+    world.back_up("old")
+    if rollback:
+        world.request_restore("one", "old")
+        world.settle()
+    before = world.cluster_id
+    world.request_restore("one", "old", rollback=rollback)
+    run_until_phase(world, phase)
+    world.fence(FENCE)
+    run(world, 20)
+    assert (world.restore["phase"], world.cluster_id, status(world)["phase"]) == ("Failed", before, "Fenced")
+    assert "kubectl etcd ctl a -n ns -- alarm disarm" in world.restore["message"]
+    world.close()
+
+
+@pytest.mark.parametrize("phase", ["", "Staging", "Stopping"])
+def test_opened_copy_is_not_rolled_back(phase: str) -> None:
+    world = fenced(steady_cluster(members=1))
+    restore_copy(world)
+    copy_id = world.cluster_id
+    world.request_restore("one", rollback=True)
+    run_until_phase(world, phase)
+    world.lift_fence(FENCE)
+    run(world, 20)
+    assert (world.restore.get("reason"), world.cluster_id) == ("RollbackFailed", copy_id)
+    assert world.write()
+    world.close()
+
+
+def test_opened_copy_is_not_rolled_back_behind_the_fence_of_a_later_migration() -> None:
+    world = fenced(steady_cluster(members=1))
+    restore_copy(world)
+    copy_id = world.cluster_id
+    world.lift_fence(FENCE)
+    world.fence(LATER_FENCE)
+    world.request_restore("one", rollback=True)
+    run(world, 20)
+    assert (world.restore.get("reason"), world.cluster_id) == ("RollbackFailed", copy_id)
+    world.close()
+
+
+@pytest.mark.parametrize("is_opening_reported", [False, True])
+def test_opened_copy_is_not_rolled_back_without_a_quorum(is_opening_reported: bool) -> None:
+    world = fenced(steady_cluster(members=1))
+    restore_copy(world)
+    copy_id = world.cluster_id
+    world.lift_fence(FENCE)
+    if is_opening_reported:
+        world.settle()
+    set_frozen(world, frozen=True)
+    world.request_restore("one", rollback=True)
+    run(world, 20)
+    assert world.cluster_id == copy_id
+    assert is_opening_reported or "Waiting for a quorum" in world.restore["error"]
+    set_frozen(world, frozen=False)
+    run(world, 10)
+    assert (world.restore.get("reason"), world.cluster_id) == ("RollbackFailed", copy_id)
+    world.close()
+
+
+def test_copy_that_never_had_a_quorum_is_rolled_back() -> None:
+    world = fenced(steady_cluster(members=1))
+    before = world.cluster_id
+    world.request_restore("one", "copy", for_migration=True)
+    start_restored_members(world, before)
+    set_frozen(world, frozen=True)
+    copy_id = world.cluster_id
+    world.request_restore("one", rollback=True)
+    run_until(world, lambda: world.cluster_id != copy_id)
+    roll_back(world)
+    assert world.restore["phase"] == "RolledBack"
+    world.close()
+
+
+def test_pending_restart_blocks_the_hibernation_until_it_is_reverted() -> None:
+    world = fenced(steady_cluster(members=1))
+    world.apply(spec(1, options={"snapshotCount": 5000}, hibernation="Enabled"))
+    run(world, 5)
+    assert condition(world, "Progressing")["reason"] == "HibernationBlocked"
+    assert "Revert the change" in condition(world, "Progressing")["message"]
+    world.apply(spec(1, hibernation="Enabled"))
+    run_until(world, lambda: status(world)["phase"] == "Hibernated")
+    world.close()
+
+
+def test_started_operator_rollout_is_deferred_by_a_fence(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = steady_cluster()
+    change_member_pod(monkeypatch)
+    world.operator.restart()
+    run_until(world, lambda: condition(world, "UpToDate")["reason"] == "RolloutInProgress")
+    world.fence(FENCE)
+    run(world, 5)
+    assert condition(world, "UpToDate")["reason"] == "RolloutDeferred"
+    assert "startedAt" not in str(status(world)["operatorRollout"])
+    world.lift_fence(FENCE)
+    run_until(world, lambda: condition(world, "UpToDate")["reason"] == "TemplatesCurrent")
+    world.close()
+
+
+def test_restore_without_a_quorum_may_use_the_requested_quota() -> None:
+    world = steady_cluster(members=1, options={"quotaBackendBytes": "1Gi"})
+    world.kubernetes.backups.by_name["large"] = replace(COPY, alarms=frozenset(), size_bytes=2**30)
+    set_frozen(world, frozen=True)
+    world.apply(spec(1, options={"quotaBackendBytes": "2Gi"}))
+    world.request_restore("one", "large")
+    run_until_restore_state(world, "Starting")
+    world.settle()
+    assert world.restore["phase"] == "Completed"
     world.close()

@@ -270,6 +270,7 @@ def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
             "Completed",
             "Cluster progress. To return to the previous data, set spec.rollback to true.",
         ),
+        (restore_observation(cluster(state="Completed"), forMigration=True), "Completed", "Cluster progress."),
         (restore_observation(cluster(state="Failed")), "Failed", "Cluster progress."),
         (
             restore_observation(cluster(), snapshot=SafetySnapshot(name="s", phase="Running", message="41%")),

@@ -33,6 +33,7 @@ from etcd_operator.controllers.cluster.plan.storage.expansion import describe_ex
 from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
+from etcd_operator.controllers.cluster.state.fence import describe_lifting, migration_fences
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, list_names, sentences
@@ -40,6 +41,8 @@ from etcd_operator.core.problem import Problem, list_names, sentences
 #: How long a pod may outlast its termination grace period before the status reports it.
 STOP_GRACE_PERIOD = timedelta(seconds=60)
 _FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
+#: The results of `_unfinished_operation` that restart members, which a fence prevents.
+_OPERATIONS_STOPPED_BY_FENCE = ("CA rotation", "downgrade", "rolling restart")
 
 
 def hibernate(state: ClusterState) -> Plan | None:
@@ -92,6 +95,12 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
             _FORCE_HINT,
         )
     if operation := _unfinished_operation(state):
+        if operation in _OPERATIONS_STOPPED_BY_FENCE and migration_fences(state):
+            return _blocked(
+                f"The {operation} cannot finish, because a migration has fenced the cluster.",
+                "Revert the change that requested it, or delete the cluster if you no longer need it.",
+                describe_lifting(state),
+            )
         return _pending(f"The cluster hibernates after the {operation}.")
     if changed := _members_of_halted_rollout(state):
         # All members would resume from one template. That could complete an upgrade, or run an older etcd on new data.

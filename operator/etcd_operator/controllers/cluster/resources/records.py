@@ -191,8 +191,6 @@ class Restore:
     keys: int | None = None
     problem: str = ""
     incompatible: bool = False
-    #: Hash of the spec with which the restore failed. A new cluster tries again as soon as its spec changes.
-    failed_spec_hash: str = ""
 
     @property
     def max_source_revision(self) -> int:

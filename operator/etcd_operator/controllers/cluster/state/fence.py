@@ -20,3 +20,11 @@ def migration_fences(state: ClusterState) -> tuple[str, ...]:
     if not state.membership.confirmed:
         return state.observed.cluster.status.fences or ()
     return tuple(sorted(state.membership.fences - stale_fences(state)))
+
+
+def describe_lifting(state: ClusterState) -> str:
+    """Tell the user how to lift the fence deliberately, and when that is safe (invariant 13)."""
+    return (
+        "If the other etcd of the migration accepts no writes, you can lift the fence with "
+        f"'kubectl etcd ctl {state.desired.names.name} -n {state.observed.cluster.metadata.namespace} -- alarm disarm'."
+    )

@@ -16,7 +16,8 @@ MEMBER_STARTUP_GRACE_PERIOD = timedelta(seconds=60)
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
     "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
-    "See the status of the EtcdMigration."
+    "See the status of the EtcdMigration. If this is the source of a completed migration, you can delete or "
+    "hibernate it."
 )
 
 

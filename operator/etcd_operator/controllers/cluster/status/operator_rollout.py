@@ -6,6 +6,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import ClusterPhase, OperatorRollout
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import find_operator_rollout, is_skipped
+from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, UP_TO_DATE, Turn, is_overdue, rollout_order
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.core.kube.conditions import ConditionState
@@ -26,8 +27,9 @@ def evaluate_operator_rollout(
     if is_skipped(cluster, rollout):
         message = f"The rollout is skipped. To allow it, remove the annotation {SKIP_ROLLOUT}."
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_SKIPPED, message)
-    if state.desired.hibernation is not None:
-        message = "The rollout waits until the cluster has resumed. Other clusters do not wait for it."
+    if state.desired.hibernation is not None or migration_fences(state):
+        end = "the cluster has resumed" if state.desired.hibernation else "the migration's fence is lifted"
+        message = f"The rollout waits until {end}. Other clusters do not wait for it."
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_DEFERRED, message)
     if rollout.started_at is None:
         if waiting := _check_start(state, rollout, turn, phase):

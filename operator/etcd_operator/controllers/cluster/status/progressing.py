@@ -19,6 +19,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.upgrade import storage_version_wait_message
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod_creation
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
+from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import Problem, sentences
 
@@ -104,6 +105,8 @@ def _check_members(state: ClusterState, findings: Findings) -> ConditionState | 
 
 
 def _check_active_operation(state: ClusterState, findings: Findings, plan: Plan) -> ConditionState | None:
+    if (blocker := findings.hibernation_blocker) and not blocker.transient and migration_fences(state):
+        return _stopped(blocker.reason, blocker.message)  # A restart makes no progress behind a fence.
     if not plan.waiting and all(isinstance(step, CommitDatabase) for step in plan.steps):
         return None  # The plan is empty, or only checks whether database space was freed externally.
     if findings.expansion:

@@ -60,10 +60,9 @@ def disarm_stale_alarms(state: ClusterState) -> Plan | None:
         )
     keeps_nospace = _alarmed_member_ids(state) or members.fences
     kinds = {AlarmKind.CORRUPT} if keeps_nospace else {AlarmKind.CORRUPT, AlarmKind.NOSPACE}
+    reason = "Its member was removed, or belongs to the source of restored data."
     steps = tuple(
-        DisarmAlarm(
-            member=hex_id(alarm.member_id), alarm=alarm, via_member=via_member.name, reason="The member was removed."
-        )
+        DisarmAlarm(member=hex_id(alarm.member_id), alarm=alarm, via_member=via_member.name, reason=reason)
         for alarm in sorted(members.alarms, key=lambda alarm: (alarm.member_id, alarm.kind))
         if is_of_former_member(state, alarm) and alarm.kind in kinds
     )

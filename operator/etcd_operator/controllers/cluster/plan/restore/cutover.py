@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.cluster.plan.common.admission import with_checks
 from etcd_operator.controllers.cluster.plan.common.shutdown import (
     correct_stateful_set,
@@ -15,6 +16,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import CheckApply, Dele
 from etcd_operator.controllers.cluster.plan.restore.request import (
     bootstrap_history_entry,
     describe_cutover_blocker,
+    fence_problem,
     hash_restore_request,
     pending_restore_request,
 )
@@ -51,11 +53,23 @@ def cut_over_to_restored_data(state: ClusterState) -> Plan | None:
     return None
 
 
+def fail_on_fence_problem(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan | None:
+    """End a restore or rollback before its switch, if a fence that was raised or lifted meanwhile forbids it."""
+    problem = fence_problem(state, request)
+    if problem is None:
+        return None
+    failed = replace(restore, phase="Failed", since=timestamp(state.observed.at), problem=problem)
+    operation = "rollback" if restore.rollback else "restore"
+    return record_restore(state.desired, failed, f"The {operation} failed. {problem}")
+
+
 def _stop_members(state: ClusterState, restore: Restore) -> Plan:
     """Stop the members, and switch once all pods are gone. Until then, the request can be withdrawn."""
     desired, request = state.desired, pending_restore_request(state)
     if request is None or hash_restore_request(request) != restore.request_hash:
         return record_restore(desired, None, "The restore is canceled. The members restart with their current data.")
+    if failure := fail_on_fence_problem(state, restore, request):
+        return failure
     claims = [state.observed.claim_of(member) for member in restore.members]
     claim_uids = tuple(claim.uid for claim in claims if claim is not None and not claim.is_terminating)
     staging = replace(restore, phase="Staging", staged_claim_uids=(), retained_directories=())

@@ -2,13 +2,14 @@
 
 from datetime import datetime, timedelta
 
-from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestorePhase, RestoreProgress
+from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED, RestorePhase, RestoreProgress
 from etcd_operator.controllers.cluster.plan.common.shutdown import describe_pending_shutdown, pods_using_member_volumes
 from etcd_operator.controllers.cluster.plan.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.plan.restore.request import (
     ABANDONED_MESSAGE,
     describe_cutover_blocker,
     describe_missing_backup,
+    describe_unconfirmed_fence,
     hash_restore_request,
     is_abandoned,
     is_bootstrap_backup_skipped,
@@ -110,7 +111,8 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
             phase: RestorePhase = "RolledBack" if request.rollback else "Completed"
             return _build_progress(state, request.id, phase, message)
         if is_abandoned(state, request):
-            return _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
+            failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
+            return failed.model_copy(update={"reason": RESTORE_ABANDONED})
         return _build_progress(state, request.id, "RolledBack", f"Nothing was restored. {_UNCHANGED_MESSAGE}")
     if cause := restore_refusal_message(state):
         effect = _UNCHANGED_MESSAGE if desired.bootstrapped else "The cluster is not created until this is corrected."
@@ -119,6 +121,8 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
         if request.rollback:
             return failed.model_copy(update={"reason": ROLLBACK_FAILED})
+        if cause == ABANDONED_MESSAGE:
+            return failed.model_copy(update={"reason": RESTORE_ABANDONED})
         if desired.restore and desired.restore.error_code and request.location:
             details = {"reason": desired.restore.error_code, "backup": request.location.stored_name, "error": cause}
             return failed.model_copy(update=details)
@@ -160,6 +164,8 @@ def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestorePr
             f"Member {volume.member}: {volume.problem}" for volume in volumes if volume.pod and volume.problem
         )
         problem = describe_relay_problem(state) or describe_cutover_blocker(state) or next(pod_problems, None)
+        if problem is None and all(volume.done for volume in volumes):
+            problem = describe_unconfirmed_fence(state, restore)
     result = _build_progress(state, restore.id, "RollingBack" if restore.rollback else phase, message)
     return result.model_copy(update={"error": problem})
 

@@ -11,7 +11,6 @@ from datetime import datetime, timedelta
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.restore import BackupSource, RestoreRequest
-from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.plan.common.helper_pods import (
     diagnose_helper_pod,
 )
@@ -19,7 +18,7 @@ from etcd_operator.controllers.cluster.plan.restore.rollback import diagnose_rol
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FETCH_CONTAINER, FINISH_CONTAINER
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.fence import migration_fences
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
@@ -162,7 +161,7 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
     return is_reported or status.bootstrap is None
 
 
-def hash_restore_request(model: RestoreRequest | BackupSource | EtcdClusterSpec) -> str:
+def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
     """Return the hash of an input of a restore. The restore starts over when the hash changes."""
     fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
     return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]
@@ -177,19 +176,53 @@ def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str
             "persistent storage and spec.bootstrap.from."
         )
     if request.rollback:
-        return _rollback_problem(state, request)
+        return _rollback_problem(state, request) or fence_problem(state, request)
     if request.location is None:
         return "The restore request does not specify a backup."
     if len(desired.restore_history) >= MAX_HISTORY_ENTRIES:
         return f"The restore history has reached {MAX_HISTORY_ENTRIES} entries. Restore into a new EtcdCluster instead."
     if mismatch := version_problem(request.etcd_version or "", desired.spec.version):
         return mismatch.message
-    if request.for_migration and (problem := migration_problem(state)):
+    if problem := fence_problem(state, request):
         return problem
     return ABANDONED_MESSAGE if is_abandoned(state, request) else None
 
 
-def migration_problem(state: ClusterState) -> str | None:
+def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
+    """Return why a fence, or the lack of one, forbids the request. This can change until the members have stopped.
+
+    Without a quorum, an ordinary restore proceeds despite a fence, because it may be the only way to get the data back.
+    """
+    restored = state.desired.restored
+    if request.rollback and restored and restored.migration_fences:
+        if set(restored.migration_fences).issubset(migration_fences(state)):
+            return None
+        return (
+            "The fence of the migrated data is no longer reported, so clients may have written to it. A rollback "
+            "would leave the cluster empty. To return to earlier data, restore a backup."
+        )
+    if request.for_migration and not request.rollback:
+        return _migration_problem(state)
+    if state.membership.confirmed and migration_fences(state):
+        return sentences(FENCED_MESSAGE, "Replacing its data would remove the fence.", describe_lifting(state))
+    return None
+
+
+def describe_unconfirmed_fence(state: ClusterState, restore: Restore) -> str | None:
+    """Describe why the cutover must wait for a quorum, or return `None` if it need not.
+
+    The last reported fence may have been lifted since. A migration opens its copy only after the restore has
+    completed, so a copy that never started can be rolled back without a quorum.
+    """
+    restored = state.desired.restored
+    may_be_open = restored is not None and bool(restored.migration_fences) and restored.phase == "Completed"
+    needs_fence = restore.for_migration or (restore.rollback and may_be_open)
+    if needs_fence and not state.membership.confirmed:
+        return "Waiting for a quorum to confirm that the cluster is fenced."
+    return None
+
+
+def _migration_problem(state: ClusterState) -> str | None:
     """Return why the cluster must not receive a migration's copy, or `None` if no reason is known.
 
     Without the fence, clients could make writes that the copy then replaces at a lower revision.

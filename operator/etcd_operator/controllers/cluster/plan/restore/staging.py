@@ -27,7 +27,7 @@ from etcd_operator.controllers.cluster.plan.common.revisions import bump_for, hi
 from etcd_operator.controllers.cluster.plan.common.shutdown import record_restore
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import desired_member_names
-from etcd_operator.controllers.cluster.plan.restore.cutover import verify_restored_data
+from etcd_operator.controllers.cluster.plan.restore.cutover import fail_on_fence_problem, verify_restored_data
 from etcd_operator.controllers.cluster.plan.restore.relay import (
     backup_access,
     clean_up_relay,
@@ -40,8 +40,8 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     StagingVolume,
     describe_cutover_blocker,
     describe_missing_backup,
+    describe_unconfirmed_fence,
     hash_restore_request,
-    migration_problem,
     next_retry_time,
     pending_restore_request,
     restore_request_problem,
@@ -133,9 +133,8 @@ def _plan_staging(state: ClusterState) -> Plan | None:
         return _begin(state, request)
     if restore.phase == "Failed":
         return _retry_bootstrap_restore(state, restore) if desired.awaits_backup else None
-    if restore.for_migration and (problem := migration_problem(state)):
-        failed = replace(restore, phase="Failed", since=timestamp(state.observed.at), problem=problem)
-        return record_restore(desired, failed, f"The restore failed. {problem}")
+    if failure := fail_on_fence_problem(state, restore, request):
+        return failure
     if any(member not in _stageable_members(state, request) for member in restore.members):
         return _begin(state, request)
     if restore.rollback and not restore.source:
@@ -145,16 +144,10 @@ def _plan_staging(state: ClusterState) -> Plan | None:
 
 def _retry_bootstrap_restore(state: ClusterState, restore: Restore) -> Plan:
     """Retry a failed bootstrap from a backup. The cluster has no alternative, and the store may have been fixed."""
-    if restore.failed_spec_hash not in ("", _hash_spec(state)):
-        return record_restore(state.desired, None, f"Retrying the restore with the changed spec. {restore.problem}")
     if restore.incompatible or state.observed.at - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
         return Plan(waiting=restore.problem)
     retry = replace(restore, phase="Staging", since=timestamp(state.observed.at), problem="", error_code="")
     return record_restore(state.desired, retry, f"Retrying the failed restore. {restore.problem}")
-
-
-def _hash_spec(state: ClusterState) -> str:
-    return hash_restore_request(state.desired.spec)
 
 
 def _begin(state: ClusterState, request: RestoreRequest) -> Plan | None:
@@ -273,7 +266,6 @@ def _stage_volumes(state: ClusterState, restore: Restore, request: RestoreReques
         now = timestamp(state.observed.at)
         failed = replace(restore, phase="Failed", since=now, problem=problem, incompatible=bool(incompatibility))
         failed = replace(failed, error_code=next((volume.error_code for volume in volumes if volume.permanent), ""))
-        failed = replace(failed, failed_spec_hash=_hash_spec(state))
         return record_restore(state.desired, failed, f"The restore failed. {problem}")
     reserved = tuple(
         Annotate.of(volume.claim, "Reserving a directory for the restored data.", annotations=reservation)
@@ -284,8 +276,8 @@ def _stage_volumes(state: ClusterState, restore: Restore, request: RestoreReques
         return Plan(steps=steps, waiting=describe_staging(state, restore, volumes))
     if describe_cutover_blocker(state) or not all(volume.done for volume in volumes):
         return Plan(waiting=describe_staging(state, restore, volumes))
-    if restore.for_migration and not state.membership.confirmed:
-        return Plan(waiting="All volumes are staged. Waiting for a quorum to confirm that the cluster is fenced.")
+    if unconfirmed := describe_unconfirmed_fence(state, restore):
+        return Plan(waiting=f"All volumes are staged. {unconfirmed}")
     return _begin_cutover(state, restore, volumes)
 
 
@@ -333,7 +325,8 @@ def _create_staging_pods(
                 access = with_identity(access, request.decryption.identity_ref.name)
             if request.location.snapshot:
                 access = with_import(access, request.location.snapshot)
-            manifest = build_staging_pod(desired, restore, access, placement)
+            quota = state.observed.cluster.spec.options.quota_backend_bytes
+            manifest = build_staging_pod(desired, restore, access, placement, requested_quota_bytes=quota.bytes)
         else:
             return create_relay(state, restore, request.location)
         steps.append(Apply.of(manifest, reason))

@@ -60,12 +60,22 @@ class StagingTarget:
 
 
 def build_staging_pod(
-    desired: DesiredCluster, restore: Restore, access: StoreAccess, target: StagingTarget
+    desired: DesiredCluster,
+    restore: Restore,
+    access: StoreAccess,
+    target: StagingTarget,
+    *,
+    requested_quota_bytes: int = 0,
 ) -> Manifest:
-    """Build the pod that stages a backup on a member's volume."""
+    """Build the pod that stages a backup on a member's volume.
+
+    The data must fit in the applied quota or in the requested one. A cluster without a quorum can apply a larger
+    quota only after the restore.
+    """
+    quota_bytes = max(desired.spec.options.quota_backend_bytes.bytes, requested_quota_bytes)
     limit = [] if restore.for_migration else [f"--max-revision={restore.max_source_revision}"]
     fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", *limit)
-    fetch["command"].append(f"--quota-bytes={desired.spec.options.quota_backend_bytes.bytes}")
+    fetch["command"].append(f"--quota-bytes={quota_bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
     etcdutl, finish = _restore_containers(desired, restore, target.member, target.image)
