@@ -66,7 +66,7 @@ def restore_file(
     check_no_unfinished_restore(kubectl, name)
     size, digest = check_snapshot(path, sha256=sha256, allow_missing_checksum=allow_missing_checksum)
     restore_name = restore_name or generated_name(name, datetime.now(UTC))
-    upload = Upload(name=f"{restore_name}-upload-{secrets.token_hex(3)}", size=size, sha256=digest)
+    upload = Upload(name=f"{restore_name}-upload-{secrets.token_hex(3)}", cluster_name=name, size=size, sha256=digest)
     source = restore_source(upload, allow_missing_checksum=allow_missing_checksum)
     spec: Manifest = {"from": source, "safetySnapshot": safety_snapshot}
     if identity_secret:

@@ -26,13 +26,17 @@ class Upload:
     """A file of `size` bytes. Its claim and its pod are both called `name`."""
 
     name: str
+    cluster_name: str
     size: int
     sha256: str
 
     @property
     def path(self) -> str:
-        """The path on the volume. It is part of a restore's identity, so it depends only on the content."""
-        return f"upload-{self.sha256[:12]}"
+        """The path on the volume. It is part of a restore's identity, so it has no random part.
+
+        The chart's admission policy recognizes this path, and lets a user restore the file only into this cluster.
+        """
+        return f"upload-{self.cluster_name}-{self.sha256[:12]}"
 
 
 def restore_source(upload: Upload, *, allow_missing_checksum: bool) -> Manifest:

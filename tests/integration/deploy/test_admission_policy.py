@@ -20,6 +20,7 @@ from etcd_operator.core.kube.names import ACCEPT_DATA, FORCE_CA_ROTATION, INHERI
 from integration.api_server import ApiServer
 from integration.kubectl import Kubectl
 from integration.support import grant, open_kube, until
+from kubectl_etcd.model.uploads import Upload, restore_source
 from support.encryption import OTHER_RECIPIENT, RECIPIENT
 from support.merge_patch import merged
 
@@ -87,6 +88,27 @@ def with_store(**store: Any) -> Iterator[Manifest]:
     yield resource("EtcdCluster", bootstrap=snapshot)
 
 
+def uploaded_for(cluster: str) -> Manifest:
+    upload = Upload(name="mine", cluster_name=cluster, size=1, sha256="ab" * 32)
+    return {"from": restore_source(upload, allow_missing_checksum=True)}
+
+
+def with_data_from_claim() -> Iterator[Manifest]:
+    """Yield objects that read other data than the tenant's upload from a claim that the tenant may update."""
+    claim = {"claimName": "mine"}
+    member_file = {"path": "etcd/1/member/snap/db", "allowMissingChecksum": True}
+    sources = [
+        {"from": {"location": {"store": {"volume": claim}, "snapshot": member_file}}},
+        {"from": {"location": {"store": {"volume": claim}, "name": "migration-1"}}},
+        merged(uploaded_for("a"), {"from": {"location": {"store": {"volume": {"path": "other"}}}}}),
+        uploaded_for("b"),
+    ]
+    for source in sources:
+        yield resource("EtcdRestore", None, **source)
+        yield resource("EtcdRestore", None, clusterRef=None, newCluster={"name": "b"}, **source)
+        yield resource("EtcdCluster", bootstrap=source)
+
+
 def with_identity(secret: Manifest) -> Iterator[Manifest]:
     keys = {"identityRef": secret}
     for kind in ("EtcdBackup", "EtcdBackupSchedule"):
@@ -138,6 +160,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "Secret theirs", with_store(s3={**STORE["s3"], "caRef": THEIRS})
     yield "Secret theirs", with_identity(THEIRS)
     yield "PersistentVolumeClaim", with_store(volume={"claimName": "data-theirs-0"})
+    yield "from a location on a PersistentVolumeClaim", with_data_from_claim()
     yield "Secret theirs", with_tls(mode="Provided", secretRef=THEIRS)
     yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=THEIRS)
     for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
@@ -179,7 +202,9 @@ def allowed_objects() -> Iterator[Manifest]:
     for image in ("mirror/etcd", "etcd:latest", f"mirror/etcd:latest@sha256:{'a' * 64}"):
         yield from with_image(image)
     yield from with_store(s3={**STORE["s3"], "caRef": MINE, "serviceAccountName": "backup"})
-    yield from with_store(volume={"claimName": "mine"})
+    for kind in ("EtcdBackup", "EtcdBackupSchedule"):
+        yield resource(kind, store={"volume": {"claimName": "mine"}})
+    yield resource("EtcdRestore", None, **uploaded_for("a"))
     yield from with_identity(MINE)
     for tls in (PROVIDED, {**ISSUED, "caSecretRef": MINE}, {"mode": "Disabled"}):
         yield merged(resource("EtcdCluster", tls={"client": tls, "peer": tls}), {"metadata": {"name": "a"}})
@@ -268,6 +293,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
     rules = [
         OWN_RESOURCES,
         {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]},
+        {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "verbs": ["update"]},
         {"apiGroups": ["cert-manager.io"], "resources": ["certificaterequests"], "verbs": ["create"]},
     ]
     side = {"mode": "Issuer", "issuerRef": THEIRS, "caSecretRef": THEIRS}
@@ -278,6 +304,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
             user, resource("EtcdCluster", None, tls={"peer": side, "client": side}, **spec)
         )
         assert not await tenancy.error_of(user, resource("EtcdRestore", None, **{"from": {"backupRef": THEIRS}}))
+        assert not any([await tenancy.error_of(user, manifest) for manifest in with_data_from_claim()])
         shared = {"mode": "Issuer", "issuerRef": {**PEERS, **THEIRS}}
         assert "issuers are not allowed" in await tenancy.error_of(
             user, resource("EtcdCluster", tls={"client": shared})

@@ -103,7 +103,7 @@ OTHER_HELPERS: dict[str, Builder] = {
     "migration copy": lambda desired: migration_pod(desired, COPY),
     "migration verify": lambda desired: migration_pod(desired, VERIFY),
     "upload": lambda desired: upload_pod(
-        cluster_of(desired), Upload(name="u", size=1, sha256="0"), AgentStatus(image="i")
+        cluster_of(desired), Upload(name="u", cluster_name="a", size=1, sha256="0"), AgentStatus(image="i")
     ),
 }
 HELPERS = {**VOLUME_HELPERS, **OTHER_HELPERS, "etcdctl": etcdctl_pod}

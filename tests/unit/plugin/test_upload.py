@@ -12,7 +12,7 @@ from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.model.uploads import Upload, is_claim_unneeded, restore_source, upload_claim, upload_pod
 from support.plugin import cluster
 
-UPLOAD = Upload(name="r-upload", size=1 << 29, sha256="ab" * 32)
+UPLOAD = Upload(name="r-upload", cluster_name="a", size=1 << 29, sha256="ab" * 32)
 ENDLESS = itertools.repeat(bytes(1 << 16))
 
 

@@ -270,6 +270,18 @@ spec:
       for permission to get all Secrets in the namespace.
     reason: Forbidden
   {{- end }}
+  # So can a claim: it may be the volume of a member, or the snapshot of a migration. A backup name can select a plain
+  # file too. The exception is the file that the plugin uploads for the cluster that is restored in place.
+  - expression: >-
+      variables.sources.all(source, !source.?location.?store.?volume.hasValue()
+      || has(variables.spec.clusterRef) && source.location.store.volume.?path.orValue('') == ''
+      && source.location.?snapshot.?sha256.hasValue() && source.location.snapshot.path
+      == 'upload-' + string(variables.clusterName) + '-' + string(source.location.snapshot.sha256).substring(0, 12))
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
+    message: >-
+      Restoring from a location on a PersistentVolumeClaim requires permission to get all Secrets in the namespace. Ask
+      for it, or use backupRef, scheduleRef or kubectl etcd restore --from-file.
+    reason: Forbidden
   # The only setting in spec.options.extra that names files.
   - expression: >-
       {{ include $changed (list "cluster" "options.extra") }}
