@@ -8,6 +8,7 @@ from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
 from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
+from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import sentences
 from kubectl_etcd.model.arguments import SourceOptions
 from kubectl_etcd.model.progress import WAITING_FOR_OPERATOR, OperationError, Progress
@@ -68,9 +69,10 @@ def _describe(migration: EtcdMigration) -> str:
 
 
 def preflight_progress(migration: EtcdMigration) -> Progress:
-    """Wait for the checks to end. The report has the details of the result."""
+    """Wait for the checks to end. Also wait for a target that is not ready, because it is often still being created."""
     phase = migration.status.phase
-    if phase in (None, "Checking"):
+    reasons = {blocker.reason for blocker in migration.status.blockers}
+    if phase in (None, "Checking") or (phase == "Blocked" and reasons == {MigrationReason.TARGET_NOT_READY}):
         return Progress(_describe(migration))
     return Progress(str(phase), done=True)
 

@@ -235,7 +235,7 @@ def test_retiring_stops_the_stacked_etcd_and_keeps_its_data(migration: Migration
     Binding(cluster=etcd.cluster, namespace=etcd.namespace, name=migration.name).wait_reason("Bound")
 
 
-def test_manifests_regenerated_by_kubeadm_keep_the_external_etcd(etcd: Etcd, guest: Guest) -> None:
+def test_manifests_from_kubeadm_keep_the_external_etcd(migration: Migration, etcd: Etcd, guest: Guest) -> None:
     """`kubeadm upgrade` and `kubeadm join` generate the same manifests from the same ConfigMap."""
     configuration = yaml.safe_load(cluster_configuration(guest))
     assert configuration["etcd"].keys() == {"external"}
@@ -243,11 +243,16 @@ def test_manifests_regenerated_by_kubeadm_keep_the_external_etcd(etcd: Etcd, gue
     node_configuration = next(yaml.safe_load_all((node.kubernetes / "kubeadm.yaml").read_text()))
     (node.kubernetes / "regenerate.yaml").write_text(yaml.safe_dump_all([node_configuration, configuration]))
     old_api_server = guest.wait_for_static_pods("kube-apiserver")[node.name]
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace, name=migration.name)
 
     with ApiLoad(cluster=guest.cluster) as load:
         for phase in ("etcd local", "control-plane apiserver"):
             guest.run(node, f"kubeadm init phase {phase} --config /etc/kubernetes/regenerate.yaml")
         assert etcd_servers(node) == external_servers(etcd)
         assert not (node.kubernetes / "manifests" / "etcd.yaml").exists()
+        # The API server restarts twice: for kubeadm's manifest, and when the binding adds its annotations again.
+        binding.wait_reason("RollingOut", timeout=RECOVERY_TIMEOUT_SECONDS)
+        binding.wait_reason("Bound", timeout=2 * RECOVERY_TIMEOUT_SECONDS)
         guest.wait_for_static_pods("kube-apiserver", replacing=[old_api_server])
     load.check()
+    assert etcd_servers(node) == external_servers(etcd)

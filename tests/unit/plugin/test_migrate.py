@@ -101,6 +101,12 @@ def test_cutover_that_cannot_start_does_not_wait() -> None:
         migrations.cutover_progress(migration(), migration())
 
 
+@pytest.mark.parametrize(("reasons", "done"), [(["TargetNotReady"], False), (["TargetNotReady", "SourceAlarm"], True)])
+def test_preflight_waits_for_a_target_that_is_not_ready_yet(reasons: list[str], done: bool) -> None:
+    blockers = [{"reason": reason, "message": "Blocked."} for reason in reasons]
+    assert migrations.preflight_progress(migration(phase="Blocked", blockers=blockers)).done is done
+
+
 def test_cancellation_waits_until_the_source_is_back() -> None:
     phases = ("Verifying", "Aborting", "Aborted", "Checking")
     assert [migrations.cancel_progress(migration(phase=phase)).done for phase in phases] == [False, False, True, True]

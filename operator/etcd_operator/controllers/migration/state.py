@@ -180,9 +180,15 @@ class Observation:
     @property
     def is_copy_open(self) -> bool:
         """Whether the target serves the copy without the fence. It may then have writes that the source lacks."""
-        if self.target is not None and self.target.cluster_id != self.copy_cluster_id:
+        if self.target is None:
+            return self._has_pod_seen_copy_open
+        if self.copy_cluster_id is None:
+            # The target does not report the copy's ID while a rollback is pending. Only the copy has keys.
+            has_copy = self.progress is not None and self.has_loaded_copy and not self.has_rolled_back
+            return has_copy and self.target.keys > 0 and not self.is_target_fenced
+        if self.target.cluster_id != self.copy_cluster_id:
             return False
-        return (self.target is not None and not self.is_target_fenced) or self._has_pod_seen_copy_open
+        return not self.is_target_fenced or self._has_pod_seen_copy_open
 
     @property
     def _has_pod_seen_copy_open(self) -> bool:

@@ -252,6 +252,20 @@ def test_copy_that_is_opened_during_an_abort_is_neither_rolled_back_nor_lifted()
     assert world.write()
 
 
+def test_copy_that_is_opened_while_its_rollback_is_pending_keeps_the_source_fenced() -> None:
+    world = migration_in("Verifying")
+    world.set_spec(cutover=False)
+    world.run_until(lambda: world.pods_named("m-lift"), seconds=0)
+    world.pods.stalled = {pod["metadata"]["uid"] for pod in world.pods_named("m-lift")}
+    world.run_until(lambda: (world.cluster or {})["status"]["restore"]["phase"] == "RollingBack")
+    assert world.status.attempt is not None
+    world.is_opened_by_hand = True
+    world.lift_fence(int(world.status.attempt.fence_id, 16))
+    world.run_to("Aborted")
+    assert world.condition("Degraded") == ("True", "OpenedByHand")
+    assert world.source.fences
+
+
 def test_copy_that_only_the_verify_pod_saw_open_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     world = migration_in("Restoring")
     world.run_until(lambda: world.pods_named("m-verify"))

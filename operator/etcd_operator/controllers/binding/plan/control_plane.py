@@ -8,6 +8,7 @@ from etcd_operator.controllers.binding.state.client_config import EtcdClientConf
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.reasons import Reason
+from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
 
@@ -123,6 +124,8 @@ def check_nodes_exist(observed: Observation, desired: EtcdClientConfig | None) -
             message="No kube-apiserver static pod runs on the nodes"
             f" {', '.join(node.name for node in observed.nodes)}. The operator looks in kube-system for the labels"
             " component=kube-apiserver and tier=control-plane.",
+            # The kubelet replaces the mirror pod after an agent has changed the manifest.
+            transient=any(node.agent and not has_finished(node.agent) for node in observed.nodes),
         )
     return None
 

@@ -1,5 +1,7 @@
 """The phases Switching and Completed. The source's fence is lifted only if the target provably never opened."""
 
+from datetime import timedelta
+
 from etcd_operator.controllers.migration.plan.cutover import describe_restore_failure
 from etcd_operator.controllers.migration.plan.helpers import delete_pods, instruct_binding, standby_instructions
 from etcd_operator.controllers.migration.plan.steps import OpenTarget, Patch, Plan, abort, enter
@@ -10,6 +12,8 @@ from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
+#: All API servers restart at once, so the binding's report that it cannot reach them is expected for this long.
+_API_SERVER_RESTART_GRACE_PERIOD = timedelta(minutes=1)
 _MANUAL_LIFT_HINT = (
     "It may have accepted writes, so the source stays fenced. If you are sure that no client has used the target, run "
     "`etcdctl alarm disarm` on the source."
@@ -67,6 +71,9 @@ def _hand_over_binding(observed: Observation) -> Plan | None:
     if degraded and degraded.status == "True":
         message = f"ApiServerBinding {name} needs attention: {degraded.message}"
         return Plan(problem=Problem(reason=MigrationReason.CONTROL_PLANE_NOT_READY, message=message))
+    assert observed.status.opened_at is not None
+    if observed.at - observed.status.opened_at < _API_SERVER_RESTART_GRACE_PERIOD:
+        return Plan(waiting="Waiting for the API servers to restart.")
     return Plan(waiting=sentences(f"Waiting for ApiServerBinding {name}", status.message))
 
 
