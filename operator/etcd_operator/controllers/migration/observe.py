@@ -98,7 +98,8 @@ class Observer:
         if phase in CHECK_PHASES:
             observed = replace(observed, target_users=await self._find_target_users(migration, cluster))
         is_finished = phase in ("Completed", "Aborted") or (phase == "Switching" and migration.status.opened_at)
-        return observed if is_finished else await self._with_target(observed, count_keys=phase in CHECK_PHASES)
+        count_keys = phase in CHECK_PHASES or (phase == "Aborting" and observed.copy_cluster_id is None)
+        return observed if is_finished else await self._with_target(observed, count_keys=count_keys)
 
     async def _with_own_objects(self, observed: Observation, errors: _ReadErrors) -> Observation:
         migration = observed.migration

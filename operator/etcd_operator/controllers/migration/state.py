@@ -30,7 +30,7 @@ class TargetReport:
 
     Attributes:
         cluster_id: In hexadecimal. A restore changes it, so it tells the empty cluster from the copy.
-        keys: None from the phase Copying on.
+        keys: None if no decision needs the count, which is slow for a large copy.
     """
 
     endpoint: Endpoint
@@ -185,7 +185,7 @@ class Observation:
         if self.copy_cluster_id is None:
             # The target does not report the copy's ID while a rollback is pending. Only the copy has keys.
             has_copy = self.progress is not None and self.has_loaded_copy and not self.has_rolled_back
-            return has_copy and self.target.keys > 0 and not self.is_target_fenced
+            return has_copy and bool(self.target.keys) and not self.is_target_fenced
         if self.target.cluster_id != self.copy_cluster_id:
             return False
         return not self.is_target_fenced or self._has_pod_seen_copy_open

@@ -60,7 +60,8 @@ def run_until_phase(world: World, phase: str) -> None:
 
 
 def recorded_phase(world: World) -> str | None:
-    return record_fields(world.store.get("ConfigMap", "a-config")).get("restore", {}).get("phase")
+    phase: str | None = record_fields(world.store.get("ConfigMap", "a-config")).get("restore", {}).get("phase")
+    return phase
 
 
 def status(world: World) -> dict[str, object]:
