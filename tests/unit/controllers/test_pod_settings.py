@@ -128,7 +128,9 @@ def test_pod_inherits_from_the_members(name: str) -> None:
     }
     pod = PODS[name](desired_with(podTemplate=template, image={"pullSecrets": [{"name": "registry"}]}))
     assert (pod["metadata"]["labels"]["team"], pod["metadata"]["annotations"]["mesh"]) == ("a", "off")
-    assert {field: pod["spec"][field] for field in shared} == shared
+    # A pod that must leave a failed node quickly has timed tolerations of its own.
+    permanent = [item for item in pod["spec"]["tolerations"] if "tolerationSeconds" not in item]
+    assert {field: pod["spec"][field] for field in shared} | {"tolerations": permanent} == shared
     assert "nodeName" in pod["spec"] or pod["spec"]["nodeSelector"] == {"pool": "a"}
     assert pod["spec"]["imagePullSecrets"] == [{"name": "registry"}]
     assert pod["spec"]["securityContext"].items() >= {"runAsUser": 5000, "runAsNonRoot": True}.items()

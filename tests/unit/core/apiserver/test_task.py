@@ -38,6 +38,8 @@ def test_plan_round_trips() -> None:
         "verifyTarget": False,
         "requireSameEtcd": False,
         "readyTimeoutSeconds": 10.0,
+        "cutover": None,
+        "retireStackedEtcd": False,
     }
 
 
