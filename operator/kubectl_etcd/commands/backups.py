@@ -141,7 +141,8 @@ def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
     """Raise `CommandError` during a restore, so that repeating a command after a timeout queues no second one."""
     for other in objects.list_for(kubectl, EtcdRestore, name):
         if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
-            raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. Wait for it, or delete it first.")
+            advice = "It is part of a migration." if other.spec.for_migration else "Wait for it, or delete it first."
+            raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
 
 
 def _choose_backup(kubectl: Kubectl, cluster: str, source: str | None) -> EtcdBackup:

@@ -210,7 +210,7 @@ def retire_stacked_etcd(kubectl: Kubectl, name: str, options: ChangeOptions) -> 
     is_requested = binding.spec.stacked_etcd == "Retire"
     if binding.spec.migration:
         raise CommandError(
-            f"EtcdMigration {binding.spec.migration.name} has not completed. Retire its source after that."
+            f"EtcdMigration {binding.spec.migration.name} has not completed. Wait until it has, and try again."
         )
     if not is_requested:
         if binding.status.phase != "Bound":

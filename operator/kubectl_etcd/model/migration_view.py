@@ -15,7 +15,8 @@ from kubectl_etcd.model.status_view import steps_view
 
 LIFT_FENCE_PURPOSE = (
     "Only if the operator is unavailable and the phase is not yet Switching, lift the source's fence. "
-    "Run this in a directory with one file for each key of the source's Secrets"
+    "Run this in a directory with one file for each key of the source's Secrets. "
+    "It clears all alarms, so check with `alarm list` that there is only one"
 )
 _SOURCE_WRITES = {"True": Text("rejected (fenced)", "yellow"), "False": Text("not fenced")}
 
@@ -34,7 +35,8 @@ def migration_view(migration: EtcdMigration, now: datetime, scope: str) -> Group
         parts.append(Text(status.message))
     parts += ["", table(("", ""), ((Text(f"{label}:", "bold"), value) for label, value in _facts(migration, now)))]
     parts += _findings_view("Blockers", status.blockers, "red")
-    parts += _findings_view("Warnings", status.warnings, "yellow")
+    if status.phase != "Completed":  # The warnings are about the cutover.
+        parts += _findings_view("Warnings", status.warnings, "yellow")
     return Group(*parts, *steps_view(migration_steps(migration, scope)))
 
 
@@ -107,7 +109,7 @@ def _kubectl_steps(migration: EtcdMigration) -> Iterator[tuple[str, str]]:
 def _steps_after_completion(migration: EtcdMigration) -> Iterator[tuple[str, str]]:
     name, spec = migration.metadata.name, migration.spec
     yield "Check the new cluster", f"etcd status {spec.cluster_ref.name}"
-    purpose = "Delete the migration and its snapshot"
+    purpose = "When the new cluster has a backup, delete the migration and its snapshot"
     if spec.kubeadm:
         yield "When you no longer need the stacked etcd, stop it", f"etcd migrate retire {name}"
         purpose += f". Keep Secret {spec.kubeadm.kubeconfig_ref.name}, which the binding uses"

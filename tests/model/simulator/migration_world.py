@@ -6,6 +6,7 @@ from typing import Any
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.migration import EtcdMigration, EtcdMigrationStatus
+from etcd_operator.clients.kube.resources import ETCDMIGRATIONS
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
@@ -177,6 +178,15 @@ class MigrationWorld(World):
         assert self.source.fences
         assert self.write()
         assert self.condition("Ready")[0] == "True"
+        self.assert_steady()
+
+    def assert_steady(self) -> None:
+        """Assert that a migration that has ended loses its finalizer, and then causes no API request."""
+        self.run_until(lambda: not (self.migration or {"metadata": {}})["metadata"].get("finalizers"))
+        self.step()
+        self.operator.watches.start(ETCDMIGRATIONS)
+        assert not self.reconcile_migration()
+        assert self.operator.kube.reads == 0
 
     def assert_aborted(self, reason: str | None = None) -> None:
         """Run to the end, and assert that the source is writable, and that the target is empty and open."""

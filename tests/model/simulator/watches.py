@@ -24,13 +24,19 @@ class Watches:
         self._pending: dict[str, deque[Callable[[], None]]] = {}
         #: The last version that has an event, by kind and location.
         self._versions: dict[str, dict[Location, int]] = {}
-        for kind, resource in WATCHED_KINDS.items():
-            cache.expect(resource, None)
-            self.relist(kind)
+        self._kinds: dict[str, Resource] = {}
+        for resource in WATCHED_KINDS.values():
+            self.start(resource)
+
+    def start(self, resource: Resource) -> None:
+        """Watch a kind. The operator reads all other kinds from the API server."""
+        self._kinds[resource.kind] = resource
+        self._cache.expect(resource, None)
+        self.relist(resource.kind)
 
     def record_changes(self) -> None:
         """Queue an event for each object that changed since the last call."""
-        for kind, resource in WATCHED_KINDS.items():
+        for kind, resource in self._kinds.items():
             objects, versions = self._watched_objects(resource), self._versions[kind]
             for location in sorted(versions.keys() - objects.keys()):
                 self._pending[kind].append(partial(self._cache.delete, resource, location, self._store.version))
@@ -41,7 +47,7 @@ class Watches:
 
     def deliver(self) -> bool:
         """Deliver the events of the kinds that do not lag, and return whether there were any."""
-        counts = [self.deliver_oldest(kind, len(self._pending[kind])) for kind in WATCHED_KINDS.keys() - self.lagging]
+        counts = [self.deliver_oldest(kind, len(self._pending[kind])) for kind in self._kinds.keys() - self.lagging]
         return any(counts)
 
     def deliver_oldest(self, kind: str, count: int) -> int:
@@ -60,7 +66,7 @@ class Watches:
 
     def fail(self, kind: str) -> None:
         """Break the watch in a way that the operator notices, until `recover`."""
-        self._cache.set_watching(WATCHED_KINDS[kind], None, False)
+        self._cache.set_watching(self._kinds[kind], None, False)
         self.lose_events(kind)
         self.lagging.add(kind)
 
@@ -71,7 +77,7 @@ class Watches:
             self.relist(self._broken.pop())
 
     def relist(self, kind: str) -> None:
-        resource = WATCHED_KINDS[kind]
+        resource = self._kinds[kind]
         objects = self._watched_objects(resource)
         self._cache.begin_list(resource, None)
         self._cache.add_page(resource, None, [Entry.of(resource, raw) for raw in objects.values()])

@@ -20,6 +20,7 @@ from time import monotonic
 from typing import TypeVar
 
 from etcd_operator.api.limits import TOO_LARGE
+from etcd_operator.api.migration import MIGRATION_LABEL
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
@@ -46,7 +47,7 @@ MAX_NAMESPACE_BYTES, MAX_TOTAL_BYTES = 48 * 1024**2, 128 * 1024**2
 #: How long a deletion is remembered. It must outlast any request, whose response could bring the object back.
 TOMBSTONE_SECONDS = 120.0
 #: The label combinations that `WatchCache.list` can select by.
-INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,), (CLIENT_OF, PURPOSE_LABEL))
+INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,), (MIGRATION_LABEL,), (CLIENT_OF, PURPOSE_LABEL))
 #: Bindings in more namespaces than this are read with one list of all namespaces.
 MAX_NAMESPACE_LISTS = 4
 #: A scan reads up to this many objects that are not stored by name. With more, it reads all objects again.

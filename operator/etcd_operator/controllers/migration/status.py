@@ -79,7 +79,8 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
         case "Blocked":
             yield from (blocker.message for blocker in status.blockers[:3])
         case "ReadyForCutover":
-            yield f"The checks passed. A cutover stops all writes for about {status.estimated_downtime}."
+            yield f"The checks passed. A cutover stops all writes for an estimated {status.estimated_downtime}."
+            yield "Busy nodes and slow volumes make it longer."
             yield "Review status.warnings, then set spec.cutover to true."
         case "Preparing":
             yield "Preparing the cutover. The source still accepts writes."

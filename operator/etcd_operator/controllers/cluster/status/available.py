@@ -16,8 +16,7 @@ MEMBER_STARTUP_GRACE_PERIOD = timedelta(seconds=60)
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
     "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
-    "See the status of the EtcdMigration. If this is the source of a completed migration, you can delete or "
-    "hibernate it."
+    "The fence of a target ends with its EtcdMigration. The fence of a source stays if the migration completes."
 )
 
 

@@ -42,7 +42,7 @@ def enforce_deadline(observed: Observation, plan: Plan) -> Plan:
         return plan
     message = (
         f"The cutover was still in the phase {observed.status.phase} when spec.fenceTimeout "
-        f"({observed.migration.spec.fence_timeout}) expired."
+        f"({observed.migration.spec.fence_timeout}) expired. Increase it before you try again."
     )
     return abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.problem.message if plan.problem else "")
 

@@ -20,6 +20,8 @@ API_SERVER_RESTART_SECONDS = 15.0
 #: Saving and restoring together. The backup benchmark needs about 70 s for 1.3 GB.
 COPY_BYTES_PER_SECOND = 19_000_000
 _QUOTA_WARNING_FRACTION = 0.8
+#: On saturated nodes, a cutover took almost four times its estimate.
+_TIMEOUT_MARGIN_FACTOR = 4
 
 
 def _problem(reason: MigrationReason, *messages: str | None, transient: bool = False) -> Problem:
@@ -169,8 +171,11 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
         message = f"The copy almost fills the target's quota of {quota}. Increase its spec.options.quotaBackendBytes."
         yield _problem(MigrationReason.QUOTA_ALMOST_FULL, message)
     estimate = estimate_downtime(observed, facts)
-    if 2 * estimate.total_seconds() > spec.fence_timeout.total_seconds():
-        message = f"The cutover may be aborted before it ends. Set spec.fenceTimeout to at least twice {estimate}."
+    if _TIMEOUT_MARGIN_FACTOR * estimate.total_seconds() > spec.fence_timeout.total_seconds():
+        message = (
+            f"The cutover may be aborted before it ends. Set spec.fenceTimeout to at least {_TIMEOUT_MARGIN_FACTOR} "
+            f"times the estimated downtime ({estimate})."
+        )
         yield _problem(MigrationReason.FENCE_TIMEOUT_TOO_SHORT, message)
 
 
