@@ -8,6 +8,7 @@ Mark new tests `slow`. The default tier is limited to a few scenarios that share
 
 import os
 from collections.abc import Generator, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -127,6 +128,15 @@ def operator_logs(bare_cluster: kube.Cluster, tmp_path_factory: pytest.TempPathF
     logs = OperatorLogs(bare_cluster, tmp_path_factory.mktemp("operator-logs"))
     yield logs
     logs.close()
+
+
+@pytest.fixture(autouse=True)
+def fail_on_operator_bugs(operator_logs: OperatorLogs) -> Iterator[None]:
+    """Fail a test during which a reconcile raised a programming error, even if a retry hid the effect."""
+    started_at = datetime.now(UTC)
+    yield
+    tracebacks = operator_logs.find_programming_errors(since=started_at)
+    assert not tracebacks, "\n\n".join(tracebacks)
 
 
 @pytest.fixture

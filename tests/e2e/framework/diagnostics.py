@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from datetime import datetime
 from pathlib import Path
 
 import requests
@@ -25,6 +26,8 @@ OPERATOR_LOG_LINES = 100
 MEMBER_LOG_LINES = 20
 #: Log fields that reports omit.
 LOG_METADATA_FIELDS = ("kind", "level", "logger", "timestamp")
+#: Exceptions that no input and no outage may cause.
+PROGRAMMING_ERRORS = ("AssertionError", "AttributeError", "IndexError", "KeyError", "TypeError", "ValueError")
 
 
 @contextmanager
@@ -59,6 +62,20 @@ class OperatorLogs:
         threading.Thread(
             target=_follow, args=(cluster.clone(), OPERATOR, OPERATOR_PODS, folder, self._stop), daemon=True
         ).start()
+
+    def find_programming_errors(self, since: datetime) -> set[str]:
+        """Return the tracebacks of reconciles that failed because of a bug. The operator only logs and retries them."""
+        tracebacks = set()
+        for path in self._folder.glob("*.log"):
+            for line in path.read_text(errors="replace").splitlines():
+                if '"reconcile.failed"' not in line or not line.endswith("}"):
+                    continue
+                entry = json.loads(line.partition(" ")[2])  # The kubelet's timestamp comes first.
+                traceback = entry.get("exception", "")
+                is_bug = traceback.rpartition("\n")[2].startswith(PROGRAMMING_ERRORS)
+                if is_bug and datetime.fromisoformat(entry["timestamp"]) >= since:
+                    tracebacks.add(traceback)
+        return tracebacks
 
     def close(self) -> None:
         """Stop following new containers."""
