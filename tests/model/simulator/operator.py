@@ -260,7 +260,7 @@ class Operator:
             new_id=self._next_id,
         )
         self.controller = EtcdClusterController(self.context)
-        controllers = (self.controller, EtcdRestoreController(self.context), EtcdMigrationController(self.context))
+        controllers = (EtcdRestoreController(self.context), EtcdMigrationController(self.context))
         self._controllers: dict[str, Controller] = {controller.kind: controller for controller in controllers}
         self._observed_version = -1
 
@@ -281,7 +281,8 @@ class Operator:
         kube = self.kube
         kube.faults, kube.writes, kube.reads = dict(faults or {}), [], 0
         try:
-            reconcile = self._controllers[self.key.kind].reconcile(self.key, changed=changed)
+            controller = self._controllers[key.kind] if key else self.controller
+            reconcile = controller.reconcile(self.key, changed=changed)
             self.result = self._loop.run_until_complete(reconcile)
         except Crashed:
             self.restart()
