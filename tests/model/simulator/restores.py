@@ -43,7 +43,7 @@ class Backups:
     """The backup store. `broken` lists the backups that are permanently unreadable."""
 
     by_name: dict[str, Backup] = field(default_factory=dict)
-    #: Snapshot files by their path. Only a pod that is told to import finds them.
+    #: Snapshot files by their path. Only a pod that imports a file finds them.
     files: dict[str, Backup] = field(default_factory=dict)
     unreachable: bool = False
     broken: set[str] = field(default_factory=set)
