@@ -174,7 +174,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         await self._publish(memory, observed, build_migration_status(observed, desired, plan))
         if observed.is_standby or plan.steps:
             return Result(requeue_after=ROLLOUT_POLL_SECONDS)
-        return self._next_poll(memory, observed, plan.problem or plan.wait, is_rolling_out=False)
+        return self._next_poll(memory, observed, plan.problem or plan.waiting_for, is_rolling_out=False)
 
     async def _execute_migration(
         self, observed: Observation, desired: EtcdClientConfig | None, plan: MigrationPlan
@@ -404,7 +404,10 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             case DeleteAgent(node=node, drifted=True):
                 actor = f"a process on node {node}"
                 memory.record_correction(node, actor, self._clock.monotonic())
-                message = f"Correcting the etcd arguments in the static pod manifest, which {actor} had changed."
+                message = (
+                    f"Correcting the etcd arguments in the static pod manifest, which {actor} had changed."
+                    " This is expected once after kubeadm has rewritten the manifest."
+                )
                 self._events.emit(observed.raw, "Warning", "DriftCorrected", message)
 
     def _record_workload_patch(

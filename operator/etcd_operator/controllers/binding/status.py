@@ -126,7 +126,7 @@ def build_migration_status(
     if plan.problem is not None:
         report = _Report("Pending" if plan.problem.transient else "Degraded", "False", reason, message)
     elif observed.is_standby and has_opened(observed):
-        detail = plan.wait.message if plan.wait else ""
+        detail = plan.waiting_for.message if plan.waiting_for else ""
         message = sentences(f"The API servers are switching to {cluster_name(observed)}.", detail)
         report = _Report("RollingOut", "False", Reason.ROLLING_OUT, message)
     else:
@@ -145,7 +145,7 @@ def build_migration_status(
 
 
 def _ready_for_cutover(observed: Observation, plan: MigrationPlan) -> ConditionState:
-    if cause := plan.problem or plan.wait:
+    if cause := plan.problem or plan.waiting_for:
         return ConditionState("ReadyForCutover", "False" if plan.problem else "Unknown", cause.reason, cause.message)
     assert observed.binding.spec.migration is not None
     state = "Every node has an agent" if observed.is_standby else "The control plane passed the checks"

@@ -41,7 +41,7 @@ class MigrationPlan:
 
     Attributes:
         problem: Makes ReadyForCutover False.
-        wait: Makes ReadyForCutover Unknown if there is no problem.
+        waiting_for: Makes ReadyForCutover Unknown if there is no problem.
         is_unresponsive: An agent, the API server or the previous etcd should have responded, and did not.
         nodes: The state of each node by name.
         has_switched: At least one API server uses the EtcdCluster, which proves that it has opened.
@@ -49,7 +49,7 @@ class MigrationPlan:
 
     steps: tuple[AgentStep, ...] = ()
     problem: Problem | None = None
-    wait: Problem | None = None
+    waiting_for: Problem | None = None
     is_unresponsive: bool = False
     nodes: Mapping[str, MigrationNodeState] = field(default_factory=dict)
     has_switched: bool = False
@@ -60,7 +60,7 @@ class _NodePlan:
     state: MigrationNodeState
     step: AgentStep | None = None
     problem: Problem | None = None
-    wait: Problem | None = None
+    waiting_for: Problem | None = None
     is_unresponsive: bool = False
 
 
@@ -79,7 +79,7 @@ def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, i
         return _plan_standby(observed, desired, migration, is_overdue=is_overdue)
     if problem.reason in _INTERRUPTIONS:
         problem = replace(problem, transient=True)
-        plan = MigrationPlan(problem=problem if is_overdue else None, wait=problem, is_unresponsive=True)
+        plan = MigrationPlan(problem=problem if is_overdue else None, waiting_for=problem, is_unresponsive=True)
     else:
         plan = _report_problem(problem)
     return replace(plan, nodes=_previous_states(observed))
@@ -121,7 +121,7 @@ def is_fenced(observed: Observation) -> bool:
 
 def has_opened(observed: Observation) -> bool:
     """Return whether the EtcdCluster may be serving the copy."""
-    if any(_has_switched(observed, node) for node in observed.nodes):
+    if _has_any_switched(observed):
         return True
     restore = observed.cluster.status.restore if observed.cluster else None
     created_at = observed.binding.metadata.creation_timestamp
@@ -138,8 +138,16 @@ def _has_switched(observed: Observation, node: ControlPlaneNode) -> bool:
         return False
 
 
+def _has_any_switched(observed: Observation) -> bool:
+    return any(_has_switched(observed, node) for node in observed.nodes)
+
+
 def _report_problem(problem: Problem) -> MigrationPlan:
-    return MigrationPlan(wait=problem) if problem.reason == Reason.CLUSTER_NOT_READY else MigrationPlan(problem=problem)
+    return (
+        MigrationPlan(waiting_for=problem)
+        if problem.reason == Reason.CLUSTER_NOT_READY
+        else MigrationPlan(problem=problem)
+    )
 
 
 def _previous_states(observed: Observation) -> dict[str, MigrationNodeState]:
@@ -201,21 +209,21 @@ def _plan_standby(
         cluster_uid=observed.control_plane.uid,
     )
     files = kubeadm.certificate_files(observed, desired)
-    has_switched = any(_has_switched(observed, node) for node in observed.nodes)
+    has_switched = _has_any_switched(observed)
     plans: dict[str, _NodePlan] = {}
     for node in observed.nodes:
         task = kubeadm.build_task(observed, node, desired).model_copy(update={"cutover": cutover})
         start = StartAgent(node=node.name, task=task, files=files)
         if has_switched:
-            plans[node.name] = _plan_late_node(observed, node, start)
+            plans[node.name] = _plan_node_after_opening(observed, node, start)
         else:
-            plans[node.name] = _plan_waiting_node(observed, node, start, is_overdue=is_overdue)
+            plans[node.name] = _plan_node_before_opening(observed, node, start, is_overdue=is_overdue)
     problem = next((plan.problem for plan in plans.values() if plan.problem), None)
     steps = tuple(plan.step for plan in plans.values() if plan.step)
     return MigrationPlan(
         steps=steps if has_switched or problem is None else (),
         problem=problem,
-        wait=next((plan.wait for plan in plans.values() if plan.wait), None),
+        waiting_for=next((plan.waiting_for for plan in plans.values() if plan.waiting_for), None),
         is_unresponsive=any(plan.is_unresponsive for plan in plans.values()),
         nodes={name: plan.state for name, plan in plans.items()},
         has_switched=has_switched,
@@ -226,17 +234,21 @@ def _is_own(observed: Observation, agent: Pod) -> bool:
     return agent.annotations.get(AGENT_BINDING_ANNOTATION) == observed.identity
 
 
-def _is_of_attempt(observed: Observation, agent: Pod, task: Task) -> bool:
+def _find_current_agent(observed: Observation, node: ControlPlaneNode, task: Task) -> Pod | None:
+    """Return the node's agent if it belongs to this cutover attempt and is not terminating."""
     assert task.cutover is not None
-    return _is_own(observed, agent) and agent.annotations.get(AGENT_FENCE_ANNOTATION) == task.cutover.fence_id
+    agent = node.agent
+    if agent is None or agent.is_terminating or not _is_own(observed, agent):
+        return None
+    return agent if agent.annotations.get(AGENT_FENCE_ANNOTATION) == task.cutover.fence_id else None
 
 
-def _plan_waiting_node(
+def _plan_node_before_opening(
     observed: Observation, node: ControlPlaneNode, start: StartAgent, *, is_overdue: bool
 ) -> _NodePlan:
     """Plan a node while no API server is known to have switched."""
-    agent = node.agent
-    if agent is None or agent.is_terminating or not _is_of_attempt(observed, agent, start.task):
+    agent = _find_current_agent(observed, node, start.task)
+    if agent is None:
         if is_fenced(observed):
             message = (
                 f"Node {node.name} has no agent, and the fenced cluster cannot start one. Finish adding or repairing"
@@ -274,15 +286,15 @@ def _plan_unconfirmed_fence(node: ControlPlaneNode, *, is_overdue: bool) -> _Nod
         " client URLs, then repeat the cutover."
     )
     problem = Problem(reason=Reason.FENCE_UNCONFIRMED, message=message)
-    return _NodePlan("Waiting", problem=problem if is_overdue else None, wait=problem, is_unresponsive=True)
+    return _NodePlan("Waiting", problem=problem if is_overdue else None, waiting_for=problem, is_unresponsive=True)
 
 
-def _plan_late_node(observed: Observation, node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
+def _plan_node_after_opening(observed: Observation, node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
     """Plan a node after an API server has switched. The cluster accepts writes again, so agents can be replaced."""
     if _has_switched(observed, node):
         return _NodePlan("Switched")
-    agent = node.agent
-    if agent is None or agent.is_terminating or not _is_of_attempt(observed, agent, start.task):
+    agent = _find_current_agent(observed, node, start.task)
+    if agent is None:
         return _plan_start(node, start)
     delete = DeleteAgent(node=node.name, pod=agent)
     if has_finished(agent):
@@ -294,8 +306,10 @@ def _plan_late_node(observed: Observation, node: ControlPlaneNode, start: StartA
         return replace(_plan_running(node), step=delete)
     if node.heartbeat is not None:
         return _plan_running(node)
-    message = f"Waiting for node {node.name} to switch. If it is down, it switches when it is back."
-    return _NodePlan("Switching" if node.ready else "Failed", wait=Problem(reason=Reason.ROLLING_OUT, message=message))
+    message = f"Waiting for node {node.name} to switch. If the node is down, it switches after it starts."
+    return _NodePlan(
+        "Switching" if node.ready else "Failed", waiting_for=Problem(reason=Reason.ROLLING_OUT, message=message)
+    )
 
 
 def _plan_start(node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
@@ -306,7 +320,7 @@ def _plan_start(node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
         step = start
     elif not agent.is_terminating and (has_finished(agent) or AGENT_FENCE_ANNOTATION in agent.annotations):
         step = DeleteAgent(node=node.name, pod=agent)
-    return _NodePlan("Pending", step=step, wait=_starting(node))
+    return _NodePlan("Pending", step=step, waiting_for=_starting(node))
 
 
 def _starting(node: ControlPlaneNode) -> Problem:
@@ -337,11 +351,11 @@ def _plan_unresponsive(observed: Observation, node: ControlPlaneNode, agent: Pod
     pod = f"Pod kube-system/{agent.name} on node {node.name}"
     if has_opened(observed):  # The API servers restart, and the agents stop reporting when they finish.
         message = f"Waiting for node {node.name} to switch."
-        return _NodePlan(previous, wait=Problem(reason=Reason.ROLLING_OUT, message=message))
+        return _NodePlan(previous, waiting_for=Problem(reason=Reason.ROLLING_OUT, message=message))
     if previous == "Pending" and node.ready and not is_fenced(observed):
         timeout = kubeadm.readiness_timeout(observed)
         if observed.at - agent.created_at <= timeout:
-            return _NodePlan("Pending", wait=_starting(node))
+            return _NodePlan("Pending", waiting_for=_starting(node))
         message = (
             f"{pod} did not report within {timeout.total_seconds():.0f} seconds{waiting_reason(agent)}. Check its"
             " events in the target cluster, and that kubectl logs works for it."
@@ -351,4 +365,4 @@ def _plan_unresponsive(observed: Observation, node: ControlPlaneNode, agent: Pod
     problem = Problem(reason=Reason.AGENT_NOT_RESPONDING, message=message)
     if is_overdue:
         return _NodePlan("Failed", problem=problem, is_unresponsive=True)
-    return _NodePlan(previous, wait=problem, is_unresponsive=True)
+    return _NodePlan(previous, waiting_for=problem, is_unresponsive=True)
