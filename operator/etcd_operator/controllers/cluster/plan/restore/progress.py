@@ -121,7 +121,7 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
         if request.rollback:
             return failed.model_copy(update={"reason": ROLLBACK_FAILED})
-        if cause == ABANDONED_MESSAGE:
+        if desired.restore is None and is_abandoned(state, request):
             return failed.model_copy(update={"reason": RESTORE_ABANDONED})
         if desired.restore and desired.restore.error_code and request.location:
             details = {"reason": desired.restore.error_code, "backup": request.location.stored_name, "error": cause}

@@ -170,6 +170,8 @@ def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
 def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str | None:
     """Return why the request cannot be executed now, or `None` if it can."""
     desired = state.desired
+    if is_abandoned(state, request):
+        return ABANDONED_MESSAGE
     if desired.in_memory:
         return (
             "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with "
@@ -183,9 +185,7 @@ def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str
         return f"The restore history has reached {MAX_HISTORY_ENTRIES} entries. Restore into a new EtcdCluster instead."
     if mismatch := version_problem(request.etcd_version or "", desired.spec.version):
         return mismatch.message
-    if problem := fence_problem(state, request):
-        return problem
-    return ABANDONED_MESSAGE if is_abandoned(state, request) else None
+    return fence_problem(state, request)
 
 
 def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
