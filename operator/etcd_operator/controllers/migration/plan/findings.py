@@ -11,7 +11,7 @@ from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.migration.protocol import SourceFacts
 from etcd_operator.core.migration.reasons import MigrationReason
-from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.problem import Problem, list_names, sentences
 from etcd_operator.core.snapshot.space import required_bytes
 
 #: The part of the downtime that does not depend on the data: starting the helper pods and restarting the members.
@@ -73,7 +73,7 @@ def find_target_blockers(observed: Observation) -> Iterator[Problem]:
         return
     if observed.target_users:
         message = (
-            f"EtcdCluster {name} is used by {', '.join(observed.target_users[:5])}. A migration replaces all its "
+            f"EtcdCluster {name} is used by {list_names(observed.target_users)}. A migration replaces all its "
             "data. Migrate to a new EtcdCluster."
         )
         yield _problem(MigrationReason.TARGET_IN_USE, message)
