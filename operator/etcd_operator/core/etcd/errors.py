@@ -12,7 +12,7 @@ class ErrorKind(StrEnum):
 
     TIMEOUT = auto()  # the member may be healthy, and the request may have been applied
     REFUSED = auto()  # the host is up, but nothing listens on the port
-    UNREACHABLE = auto()  # no route to the address, so the member's state is unknown
+    UNREACHABLE = auto()  # the name does not resolve or there is no route, so the member's state is unknown
     TLS = auto()  # one side rejected the other's certificate or does not use TLS
     UNAVAILABLE = auto()  # the connection broke, or the member is stopping
     NO_LEADER = auto()  # etcd reported no leader, or timed out waiting for consensus
@@ -70,6 +70,8 @@ SERVER_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("server stopped", ErrorKind.UNAVAILABLE),
 )
 
+_DNS_ERROR_PATTERNS = ("DNS resolution failed", "Domain name not found")
+
 #: Substrings of connection errors from gRPC core.
 CONNECTION_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("Connection refused", ErrorKind.REFUSED),
@@ -80,8 +82,7 @@ CONNECTION_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("No route to host", ErrorKind.UNREACHABLE),
     ("Network is unreachable", ErrorKind.UNREACHABLE),
     ("Host is unreachable", ErrorKind.UNREACHABLE),
-    ("DNS resolution failed", ErrorKind.UNREACHABLE),
-    ("Domain name not found", ErrorKind.UNREACHABLE),
+    *((text, ErrorKind.UNREACHABLE) for text in _DNS_ERROR_PATTERNS),
     ("timed out", ErrorKind.TIMEOUT),
     ("FD shutdown", ErrorKind.TIMEOUT),
     ("Timeout occurred", ErrorKind.TIMEOUT),
@@ -158,6 +159,8 @@ def error_from(code: str, detail: str) -> EtcdError:
     message = MESSAGES_BY_KIND.get(kind)
     if kind == ErrorKind.TLS:
         message = _describe_tls_error(detail)
+    elif kind == ErrorKind.UNREACHABLE and any(text in detail for text in _DNS_ERROR_PATTERNS):
+        message = "the host name does not resolve"
     elif kind == ErrorKind.AUTH and detail:
         message = f"{message}: {detail.removeprefix('etcdserver: ')}"
     elif message is None:

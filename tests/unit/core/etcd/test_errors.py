@@ -29,7 +29,7 @@ CONNECTING = "failed to connect to all addresses; last error: "
             "errors resolving no.such.test:2379: [field:hostname lookup error:address lookup failed for "
             "no.such.test:2379: Domain name not found]",
             ErrorKind.UNREACHABLE,
-            "no route to host",
+            "the host name does not resolve",
         ),
         (
             "UNAVAILABLE",
