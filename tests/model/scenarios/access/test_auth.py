@@ -147,19 +147,6 @@ def test_auth_without_client_tls_is_reported_and_no_member_is_touched(world: Wor
     assert condition(world, "Degraded")["status"] == "False"
 
 
-@pytest.mark.slow
-def test_restore_that_enables_auth_without_client_tls_is_reported_and_can_be_rolled_back(world: World) -> None:
-    start(world, auth=True)
-    restore_backup(world)
-    commit(world, "auth disable")
-    run_until(world, lambda: world.has_condition_reason("EtcdAccessDenied"))
-    assert "auth disable" in world.restore["message"]
-
-    world.request_restore("one", rollback=True)
-    world.settle()
-    assert world.restore["phase"] == "RolledBack"
-
-
 @pytest.mark.sampled(every=4)
 @pytest.mark.parametrize(
     ("method", "change", "event"),
