@@ -133,8 +133,10 @@ spec:
                       rule: self == oldSelf
                   default: /registry
                 acceptDifferentData:
-                  description: Allow the switch even if the API server's current etcd contains different objects,
-                    which it will not see.
+                  description: |-
+                    Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
+
+                    After the switch, the API server sees only the objects in the EtcdCluster.
                   type: boolean
                   default: false
                 allowHostCluster:
@@ -249,7 +251,7 @@ spec:
                   properties:
                     resources:
                       description: |-
-                        Compute resources of each container. They replace the defaults, which have small requests and set both limits.
+                        Compute resources of each container. They replace the defaults: small requests, and CPU and memory limits.
 
                         Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much memory as a member.
                       type: object
@@ -347,18 +349,19 @@ spec:
                       minLength: 1
                       maxLength: 253
                     stage:
-                      description: Check only reads the control plane. Standby starts an agent on every node, which
-                        requires that the EtcdCluster is not fenced yet. Each agent switches its API server when
-                        the EtcdCluster has the data and no fence, and the source still has its fence. Returning
-                        to Check or deleting the binding deletes the agents as soon as the EtcdCluster is empty
-                        and not fenced. After the EtcdCluster has opened, they stay.
+                      description: |-
+                        Check only inspects the control plane. Standby starts an agent pod on every control plane node, which must happen before the migration blocks writes to the EtcdCluster.
+
+                        Each agent switches its API server once the EtcdCluster has the copied data and accepts writes, provided that the source etcd still rejects writes. If you return to Check or delete the binding, the agents are deleted as soon as the EtcdCluster is empty and accepts writes. They are kept if it may already be serving the copied data.
                       type: string
                       enum:
                         - Check
                         - Standby
                     fenceID:
-                      description: Member ID of the fence of this attempt, in hexadecimal. Another value replaces
-                        the agents.
+                      description: |-
+                        Member ID, in hexadecimal, of the CORRUPT alarm with which this cutover blocks writes (the fence).
+
+                        Changing it replaces the agent pods.
                       type: string
                       minLength: 1
                       maxLength: 16
@@ -370,9 +373,9 @@ spec:
                       maxLength: 16
                       pattern: ^[0-9a-f]+$
                     probe:
-                      description: Change this number to request a new confirmation that every agent is alive. Unless
-                        it is 0, every agent must also see the source's fence. Then wait until ReadyForCutover is
-                        True or False for the new generation.
+                      description: Change this number to check again that every agent pod is running, then wait
+                        until ReadyForCutover is True or False for the new generation. Unless the number is 0, every
+                        agent must also see the alarm that blocks writes to the source etcd.
                       type: integer
                       minimum: 0
                       maximum: 2147483647
@@ -406,9 +409,9 @@ spec:
                       maxLength: 20
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                        next one has not started yet. Revoked: the shard has no leader, and another one is about
-                        to take over.'
+                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
+                        and another shard is about to take over.'
                       type: string
                       enum:
                         - Active
@@ -518,7 +521,7 @@ spec:
                         - name
                       x-kubernetes-list-type: map
                       items:
-                        description: The part of one control plane node in a migration.
+                        description: The progress of one control plane node in a migration.
                         type: object
                         required:
                           - name
@@ -529,9 +532,10 @@ spec:
                             type: string
                             maxLength: 512
                           state:
-                            description: 'Pending: no agent has confirmed that it waits. Waiting: the agent waits
-                              for the EtcdCluster to open. Switching: the API server restarts. Switched: the API
-                              server uses the EtcdCluster. Failed: the agent has failed or is silent.'
+                            description: 'Pending: the node''s agent pod has not reported yet. Waiting: the agent
+                              is waiting for the EtcdCluster to accept writes with the copied data. Switching: the
+                              API server is restarting. Switched: the API server uses the EtcdCluster. Failed: the
+                              agent has failed, is missing, or has stopped reporting.'
                             type: string
                             enum:
                               - Pending
@@ -540,16 +544,16 @@ spec:
                               - Switched
                               - Failed
                 stackedEtcd:
-                  description: Retired once spec.stackedEtcd has been applied to every node.
+                  description: 'Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on
+                    every node.'
                   type: string
                   enum:
                     - Retired
                 conditions:
-                  description: 'Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances
-                    use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
-                    ReadyForCutover, only with spec.migration: True if the checks passed (Check) or every agent
-                    is waiting or has switched (Standby), False if a problem prevents the cutover, and Unknown while
-                    the operator waits for an answer. It has no meaning after the EtcdCluster has opened.'
+                  description: |-
+                    Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
+
+                    ReadyForCutover is present only with spec.migration. It is True if the checks passed (stage Check), or if every agent pod is waiting or has switched its API server (stage Standby). It is False if a problem prevents the cutover, and Unknown until the result is known. Ignore it once the EtcdCluster accepts writes with the copied data.
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

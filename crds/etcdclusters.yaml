@@ -105,7 +105,7 @@ spec:
                   description: |-
                     etcd version, without a leading "v". Releases from 3.5.11 to 3.7 are accepted. Prefer the latest patches.
 
-                    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can return to the previous version while at least one member still runs it. After that, the previous minor version requires spec.allowDowngradeTo.
+                    A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can return to the previous version while at least one member still runs it. After that, returning to the previous minor version requires spec.allowDowngradeTo.
                   type: string
                   minLength: 1
                   maxLength: 32
@@ -354,9 +354,9 @@ spec:
                         retention: 30m
                     httpOnClientPort:
                       description: |-
-                        Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC. Port 2382 always does.
+                        Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC.
 
-                        Enable it for HTTP clients that discover members, such as Patroni, because members advertise port 2379. With TLS, gRPC then goes through etcd's HTTP server, where heavy reads can delay watches. Leave it off for a kube-apiserver.
+                        Port 2382 always serves HTTP. Enable this field for HTTP clients that discover members, such as Patroni, because members advertise port 2379. With TLS, gRPC then goes through etcd's HTTP server, where heavy reads can delay watches. Leave it off for a kube-apiserver.
                       type: boolean
                       default: false
                     extra:
@@ -863,7 +863,7 @@ spec:
                           description: |-
                             Source of server and client certificates. Cannot be changed to or from Disabled.
 
-                            Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. In both modes, every client certificate from the same root CA is accepted, so clusters that share a CA can access each other's data. Disabled: anyone who can reach the Service can read and write all keys; use only for testing.
+                            Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. With Provided and Issuer, every client certificate from the same root CA is accepted, so clients of clusters that share a CA can access all of those clusters. Disabled: anyone who can reach the Service can read and write all keys; use only for testing.
                           type: string
                           enum:
                             - Managed
@@ -963,7 +963,7 @@ spec:
                           description: |-
                             How long bound API servers may take to load a new CA or certificate during a client CA rotation.
 
-                            After this time, the cluster is Degraded and names the ApiServerBindings. The rotation keeps waiting for them unless you force it; see status.clientCARotation.
+                            After this time, the cluster is Degraded, and the message lists the outdated ApiServerBindings. The rotation keeps waiting for them unless you force it; see status.clientCARotation.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -1205,7 +1205,7 @@ spec:
                           description: |-
                             Type of the Service: ClusterIP, NodePort or LoadBalancer.
 
-                            The server certificates include the load balancer address or, for NodePort, the addresses of all nodes. With more than 100 nodes, they include only previously included addresses and the nodes in status (at least three, if that many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no permission to read nodes, status lists none, and you must add all node addresses yourself.
+                            The server certificates include the load balancer address or, for NodePort, the addresses of all nodes. With more than 100 nodes, the certificates keep the addresses that they already have, and gain only those that the status lists (at least three nodes, if that many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no permission to read nodes, you must add all node addresses there.
                           type: string
                           enum:
                             - ClusterIP
@@ -1612,8 +1612,8 @@ spec:
                                       rule: isCIDR(self)
                     backupsTo:
                       description: 'Destinations that backup and restore pods may connect to: the object store,
-                        and the service that issues its credentials. The pods of an EtcdMigration need its source
-                        here. If empty, all destinations are allowed.'
+                        and the service that issues its credentials. For an EtcdMigration, also list its source
+                        etcd. If empty, all destinations are allowed.'
                       type: array
                       maxItems: 32
                       x-kubernetes-list-type: atomic
@@ -1830,7 +1830,7 @@ spec:
                         description: |-
                           Keys that the client may use while spec.accessControl.enabled is true. The field is then required.
 
-                          With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Taking away read access causes a rolling restart, which ends the client's open watches.
+                          With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Removing read access causes a rolling restart, which ends the client's open watches.
                         type: array
                         maxItems: 16
                         x-kubernetes-list-map-keys:
@@ -1929,7 +1929,7 @@ spec:
                   properties:
                     resources:
                       description: |-
-                        Compute resources of each container. They replace the defaults, which have small requests and set both limits.
+                        Compute resources of each container. They replace the defaults: small requests, and CPU and memory limits.
 
                         Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much memory as a member.
                       type: object
@@ -2213,15 +2213,15 @@ spec:
                       type: boolean
                     minUnusedPercent:
                       description: |-
-                        Percentage of a database file that must be unused. Both minimums must hold for ten minutes.
+                        Percentage of a database file that must be unused before an automatic defragmentation.
 
-                        Neither applies to a file above 80% of the quota. It is defragmented as soon as that frees 10% of the quota.
+                        Both this minimum and minUnusedSize must be met for ten minutes. Neither applies to a file above 80% of the quota, which is defragmented as soon as that would free 10% of the quota.
                       type: integer
                       minimum: 10
                       maximum: 99
                       default: 45
                     minUnusedSize:
-                      description: Amount of space in a database file that must be unused.
+                      description: Amount of space in a database file that must be unused before an automatic defragmentation.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
@@ -2255,8 +2255,8 @@ spec:
                                 +([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|(0?[1-9]|1[0-2]|[A-Za-z]{3})(-(0?[1-9]|1[0-2]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*
                                 +([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?(,([*]|([0-7]|[A-Za-z]{3})(-([0-7]|[A-Za-z]{3}))?)(/[0-9]{1,2})?)*)$')
                         duration:
-                          description: How long the window stays open. A member that has started finishes after
-                            the window closes.
+                          description: How long the window stays open. If it closes while a member is being defragmented,
+                            that member finishes.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
@@ -2292,12 +2292,12 @@ spec:
                           rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
                     acceptDataLoss:
                       description: Recover from the forceFrom member even if another member has newer writes, or
-                        is unreachable and may have.
+                        cannot be checked for them.
                       type: boolean
                       default: false
                     revisionBump:
                       description: |-
-                        How far above the highest known revision the data starts after a restore, a rollback or forceFrom.
+                        Amount added to the highest known etcd revision after a restore, a rollback or a recovery with forceFrom, so that clients never see the revision go backwards.
 
                         If omitted, the starting revision is derived from the time. It is then below 1e14, and above the revisions of earlier copies that used the default. A custom value must exceed the number of writes that clients may have seen beyond the known revision, including the writes made while a restore is prepared.
                       type: integer
@@ -2711,9 +2711,9 @@ spec:
                       maxLength: 20
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                        next one has not started yet. Revoked: the shard has no leader, and another one is about
-                        to take over.'
+                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
+                        and another shard is about to take over.'
                       type: string
                       enum:
                         - Active
@@ -2970,9 +2970,9 @@ spec:
                   properties:
                     phase:
                       description: 'Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a
-                        rolling restart is ending older watches. Enforced: etcd matches the spec, except for refused
-                        users. Disabling: spec.accessControl.enabled was set to false. Unknown: etcd''s users cannot
-                        be read.'
+                        rolling restart is ending watches that were opened with earlier permissions. Enforced: etcd
+                        matches the spec, except for refused users. Disabling: spec.accessControl.enabled was set
+                        to false. Unknown: etcd''s users cannot be read.'
                       type: string
                       enum:
                         - Pending
@@ -3244,7 +3244,7 @@ spec:
                       description: |-
                         Phase of the recovery.
 
-                        Stopping: all members are stopping. ForcingNewCluster: the source member is forming a single-member cluster. BumpingRevision: its data is being copied with a higher revision. Switching: the copy is recorded on the volumes. Completed: the member starts and the others join.
+                        Stopping: all members are stopping. ForcingNewCluster: the source member is forming a single-member cluster. BumpingRevision: its data is being copied with a higher revision. Switching: the operator is switching the member to that copy. Completed: the member starts and the others join.
                       type: string
                       enum:
                         - Stopping
@@ -3273,7 +3273,7 @@ spec:
                       description: |-
                         Phase of the restore. It can be canceled until the members switch to the restored data.
 
-                        Staging: the backup is being staged next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data.
+                        Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data.
                       type: string
                       enum:
                         - Staging
@@ -3323,9 +3323,9 @@ spec:
                       maxLength: 64
                 restoreHistory:
                   description: |-
-                    Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
+                    Finished restore requests and former etcd cluster IDs. A recreated EtcdRestore that is listed here is skipped.
 
-                    The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
+                    ID: the members switched to the data of this request. ID/rollback: the request was rolled back. ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the cluster had this etcd cluster ID before. The list is also stored on the members' PersistentVolumeClaims.
                   type: array
                   maxItems: 4096
                   x-kubernetes-list-type: atomic

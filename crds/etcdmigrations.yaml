@@ -93,7 +93,7 @@ spec:
                       description: |-
                         Client URLs of the members, such as https://192.0.2.1:2379.
 
-                        Address the members directly. Fenced members are not ready, so a Service or a load balancer stops routing to them.
+                        Address the members directly. While the cutover blocks writes, the members are not ready, so a Service or a load balancer stops routing to them.
                       type: array
                       minItems: 1
                       maxItems: 9
@@ -207,7 +207,7 @@ spec:
                       properties:
                         resources:
                           description: |-
-                            Compute resources of each container. They replace the defaults, which have small requests and set both limits.
+                            Compute resources of each container. They replace the defaults: small requests, and CPU and memory limits.
 
                             Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much memory as a member.
                           type: object
@@ -290,15 +290,15 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                 cutover:
                   description: |-
-                    Change to true to stop all writes to the source, copy its data, and open the target. Change back to false to cancel, which is possible until the phase is Switching.
+                    Change to true to start the cutover, which stops all writes to the source, copies its data, and lets the target accept writes. Change back to false to cancel, which is possible until the phase is Switching.
 
                     An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot cause an outage.
                   type: boolean
                   default: false
                 fenceTimeout:
-                  description: Maximum time from the phase Copying to the phase Switching. When it expires, the
-                    operator aborts the cutover and the source accepts writes again. You can extend it during a
-                    cutover.
+                  description: Maximum time from the phase Copying, which blocks writes to the source, to the phase
+                    Switching. When it expires, the operator aborts the cutover and the source accepts writes again.
+                    You can extend it during a cutover.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
@@ -333,9 +333,9 @@ spec:
                       maxLength: 20
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                        next one has not started yet. Revoked: the shard has no leader, and another one is about
-                        to take over.'
+                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
+                        and another shard is about to take over.'
                       type: string
                       enum:
                         - Active
@@ -345,7 +345,7 @@ spec:
                   description: |-
                     Phase of the migration.
 
-                    Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing has changed yet. Preparing: the cutover has started, and the source still accepts writes. Copying: the source is being fenced and saved. Restoring: the target is loading the snapshot. Verifying: both are being compared. Switching: the target is being opened, and the cutover can no longer be canceled. Completed: the target accepts writes, and the source stays fenced. Aborting, Aborted: the source and the target are returning or have returned to their previous state.
+                    Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing has changed yet. Preparing: the cutover has started, and the source still accepts writes. Copying: the operator blocks writes to the source and saves a snapshot. Restoring: the target is loading the snapshot. Verifying: the source and the target are being compared. Switching: the operator is enabling writes on the target, and the cutover can no longer be canceled. Completed: the target accepts writes, and the source still rejects them. Aborting, Aborted: the source and the target are returning or have returned to their previous state.
                   type: string
                   enum:
                     - Checking
@@ -468,7 +468,7 @@ spec:
                         maxLength: 4096
                 cutoverAllowed:
                   description: Whether the operator has seen spec.cutover set to false since the object's creation
-                    or its last cutover. Only then does true start a cutover.
+                    or its last cutover. Only then does setting spec.cutover to true start a cutover.
                   type: boolean
                 attempt:
                   description: The record of the current or most recent cutover.
@@ -483,8 +483,8 @@ spec:
                       type: string
                       maxLength: 512
                     fenceID:
-                      description: The fence is a CORRUPT alarm for this member ID, in hexadecimal. No member has
-                        the ID.
+                      description: Member ID, in hexadecimal, of the CORRUPT alarm that blocks writes (the fence).
+                        No real member has this ID.
                       type: string
                       maxLength: 512
                     startedAt:
@@ -493,25 +493,27 @@ spec:
                       format: date-time
                       maxLength: 64
                     targetUID:
-                      description: UID of the EtcdCluster. The cutover does not continue with a recreated one.
+                      description: UID of the target EtcdCluster. The cutover does not continue if that object is
+                        deleted and recreated.
                       type: string
                       maxLength: 512
                     targetClusterID:
-                      description: etcd cluster ID of the empty target, in hexadecimal. If it is omitted, this cutover
-                        has not fenced the target.
+                      description: etcd cluster ID of the empty target, in hexadecimal. If omitted, this cutover
+                        has not blocked writes to it.
                       type: string
                       maxLength: 512
                     copyStartedAt:
-                      description: Time when the phase Copying began. If it is omitted, this cutover has not fenced
-                        the source.
+                      description: Time when the phase Copying began. If omitted, this cutover has not blocked writes
+                        to the source.
                       type: string
                       format: date-time
                       maxLength: 64
                     fencedRevision:
-                      description: Revision of the fenced source, which the snapshot has.
+                      description: Revision of the source after writes were blocked. The snapshot has the same revision.
                       type: integer
                     liftedAt:
-                      description: Time when the operator confirmed that the source's fence is lifted.
+                      description: Time when the operator confirmed that the alarm that blocked writes to the source
+                        is disarmed.
                       type: string
                       format: date-time
                       maxLength: 64
@@ -542,7 +544,7 @@ spec:
                   format: date-time
                   maxLength: 64
                 openedAt:
-                  description: Time when the operator saw the target open for writes.
+                  description: Time when the operator saw that the target accepts writes.
                   type: string
                   format: date-time
                   maxLength: 64
@@ -581,8 +583,9 @@ spec:
                       maxLength: 64
                 liftFenceCommand:
                   description: Command that makes the source accept writes again if the operator is unavailable.
-                    It is shown only while running it loses no data. Run it in a directory that has the keys of
-                    the source's Secrets as files. It clears every alarm, so check `alarm list` first.
+                    It is shown only while running it loses no data. Run it in a directory that has one file for
+                    each key of the source's Secrets, such as ca.crt. It disarms every alarm, so check `etcdctl
+                    alarm list` first.
                   type: string
                   maxLength: 4096
                 binding:
@@ -597,8 +600,8 @@ spec:
                 conditions:
                   description: 'Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the
                     checks found no blocker. SourceFenced: the source rejected writes when it was last checked.
-                    It is not checked after the target has opened. The condition is Unknown while the fence is being
-                    set or lifted. Degraded: a problem needs attention.'
+                    Checks end once the target accepts writes. SourceFenced is Unknown while writes are being blocked
+                    or unblocked. Degraded: a problem needs attention.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -132,8 +132,11 @@ spec:
             properties:
               acceptDifferentData:
                 default: false
-                description: Allow the switch even if the API server's current etcd contains different objects,
-                  which it will not see.
+                description: 'Allow the switch even if the API server''s current etcd and the EtcdCluster contain
+                  different objects.
+
+
+                  After the switch, the API server sees only the objects in the EtcdCluster.'
                 type: boolean
               agent:
                 description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
@@ -187,8 +190,8 @@ spec:
                         type: string
                     type: object
                   resources:
-                    description: 'Compute resources of each container. They replace the defaults, which have small
-                      requests and set both limits.
+                    description: 'Compute resources of each container. They replace the defaults: small requests,
+                      and CPU and memory limits.
 
 
                       Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much
@@ -266,8 +269,11 @@ spec:
                   that migration's cutover.
                 properties:
                   fenceID:
-                    description: Member ID of the fence of this attempt, in hexadecimal. Another value replaces
-                      the agents.
+                    description: 'Member ID, in hexadecimal, of the CORRUPT alarm with which this cutover blocks
+                      writes (the fence).
+
+
+                      Changing it replaces the agent pods.'
                     maxLength: 16
                     minLength: 1
                     pattern: ^[0-9a-f]+$
@@ -279,9 +285,9 @@ spec:
                     type: string
                   probe:
                     default: 0
-                    description: Change this number to request a new confirmation that every agent is alive. Unless
-                      it is 0, every agent must also see the source's fence. Then wait until ReadyForCutover is
-                      True or False for the new generation.
+                    description: Change this number to check again that every agent pod is running, then wait until
+                      ReadyForCutover is True or False for the new generation. Unless the number is 0, every agent
+                      must also see the alarm that blocks writes to the source etcd.
                     maximum: 2147483647
                     minimum: 0
                     type: integer
@@ -292,11 +298,14 @@ spec:
                     pattern: ^[0-9a-f]+$
                     type: string
                   stage:
-                    description: Check only reads the control plane. Standby starts an agent on every node, which
-                      requires that the EtcdCluster is not fenced yet. Each agent switches its API server when the
-                      EtcdCluster has the data and no fence, and the source still has its fence. Returning to Check
-                      or deleting the binding deletes the agents as soon as the EtcdCluster is empty and not fenced.
-                      After the EtcdCluster has opened, they stay.
+                    description: 'Check only inspects the control plane. Standby starts an agent pod on every control
+                      plane node, which must happen before the migration blocks writes to the EtcdCluster.
+
+
+                      Each agent switches its API server once the EtcdCluster has the copied data and accepts writes,
+                      provided that the source etcd still rejects writes. If you return to Check or delete the binding,
+                      the agents are deleted as soon as the EtcdCluster is empty and accepts writes. They are kept
+                      if it may already be serving the copied data.'
                     enum:
                     - Check
                     - Standby
@@ -476,9 +485,12 @@ spec:
               conditions:
                 description: 'Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances
                   use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
-                  ReadyForCutover, only with spec.migration: True if the checks passed (Check) or every agent is
-                  waiting or has switched (Standby), False if a problem prevents the cutover, and Unknown while
-                  the operator waits for an answer. It has no meaning after the EtcdCluster has opened.'
+
+
+                  ReadyForCutover is present only with spec.migration. It is True if the checks passed (stage Check),
+                  or if every agent pod is waiting or has switched its API server (stage Standby). It is False if
+                  a problem prevents the cutover, and Unknown until the result is known. Ignore it once the EtcdCluster
+                  accepts writes with the copied data.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -569,16 +581,17 @@ spec:
                   nodes:
                     description: The control plane nodes, as last observed.
                     items:
-                      description: The part of one control plane node in a migration.
+                      description: The progress of one control plane node in a migration.
                       properties:
                         name:
                           description: Name of the node.
                           maxLength: 512
                           type: string
                         state:
-                          description: 'Pending: no agent has confirmed that it waits. Waiting: the agent waits
-                            for the EtcdCluster to open. Switching: the API server restarts. Switched: the API server
-                            uses the EtcdCluster. Failed: the agent has failed or is silent.'
+                          description: 'Pending: the node''s agent pod has not reported yet. Waiting: the agent
+                            is waiting for the EtcdCluster to accept writes with the copied data. Switching: the
+                            API server is restarting. Switched: the API server uses the EtcdCluster. Failed: the
+                            agent has failed, is missing, or has stopped reporting.'
                           enum:
                           - Pending
                           - Waiting
@@ -632,9 +645,9 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
-                      take over.'
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
                     enum:
                     - Active
                     - Released
@@ -645,7 +658,8 @@ spec:
                 - state
                 type: object
               stackedEtcd:
-                description: Retired once spec.stackedEtcd has been applied to every node.
+                description: 'Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on every
+                  node.'
                 enum:
                 - Retired
                 type: string
@@ -762,8 +776,9 @@ spec:
                   is deleted.
 
 
-                  A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup
-                  is its UID.'
+                  If this object was recreated from an export, the original may still use the stored backup. Delete
+                  then applies only if you set the annotation externaletcd.io/owns-stored-backup to the UID of this
+                  object.'
                 enum:
                 - Retain
                 - Delete
@@ -1227,9 +1242,9 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
-                      take over.'
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
                     enum:
                     - Active
                     - Released
@@ -1388,7 +1403,8 @@ spec:
               concurrencyPolicy:
                 default: Forbid
                 description: 'What to do if the previous backup is still running. Forbid waits for it. Allow runs
-                  both. Replace cancels it, but never twice in a row, so that slow backups can finish.
+                  both. Replace cancels it, unless that backup has itself replaced an earlier one. This exception
+                  lets slow backups finish.
 
 
                   A backup that has not started, for example because a Secret is missing, is always replaced.'
@@ -1546,8 +1562,8 @@ spec:
                     type: integer
                   maxAge:
                     description: How long to retain backups, such as 336h for two weeks, measured back from the
-                      latest successful backup. Periods without backups do not count, so nothing expires while no
-                      new backups are taken.
+                      latest successful backup. Periods in which scheduled backups failed or were missed do not
+                      count, so nothing expires during an outage.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -1915,9 +1931,9 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
-                      take over.'
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
                     enum:
                     - Active
                     - Released
@@ -2091,7 +2107,7 @@ spec:
                 properties:
                   backupsTo:
                     description: 'Destinations that backup and restore pods may connect to: the object store, and
-                      the service that issues its credentials. The pods of an EtcdMigration need its source here.
+                      the service that issues its credentials. For an EtcdMigration, also list its source etcd.
                       If empty, all destinations are allowed.'
                     items:
                       description: A source or destination of traffic, as in a NetworkPolicy.
@@ -2979,8 +2995,8 @@ spec:
 
 
                         With an empty list, the operator creates no etcd user, and you can manage one with this
-                        name yourself. Taking away read access causes a rolling restart, which ends the client''s
-                        open watches.'
+                        name yourself. Removing read access causes a rolling restart, which ends the client''s open
+                        watches.'
                       items:
                         description: Access to all keys that start with a prefix.
                         properties:
@@ -3030,12 +3046,11 @@ spec:
                     type: boolean
                   minUnusedPercent:
                     default: 45
-                    description: 'Percentage of a database file that must be unused. Both minimums must hold for
-                      ten minutes.
+                    description: 'Percentage of a database file that must be unused before an automatic defragmentation.
 
 
-                      Neither applies to a file above 80% of the quota. It is defragmented as soon as that frees
-                      10% of the quota.'
+                      Both this minimum and minUnusedSize must be met for ten minutes. Neither applies to a file
+                      above 80% of the quota, which is defragmented as soon as that would free 10% of the quota.'
                     maximum: 99
                     minimum: 10
                     type: integer
@@ -3044,7 +3059,7 @@ spec:
                     - type: integer
                     - type: string
                     default: 100Mi
-                    description: Amount of space in a database file that must be unused.
+                    description: Amount of space in a database file that must be unused before an automatic defragmentation.
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -3057,8 +3072,8 @@ spec:
                     properties:
                       duration:
                         default: 1h
-                        description: How long the window stays open. A member that has started finishes after the
-                          window closes.
+                        description: How long the window stays open. If it closes while a member is being defragmented,
+                          that member finishes.
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -3183,8 +3198,8 @@ spec:
                         type: string
                     type: object
                   resources:
-                    description: 'Compute resources of each container. They replace the defaults, which have small
-                      requests and set both limits.
+                    description: 'Compute resources of each container. They replace the defaults: small requests,
+                      and CPU and memory limits.
 
 
                       Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much
@@ -3901,12 +3916,12 @@ spec:
                   httpOnClientPort:
                     default: false
                     description: 'Whether members serve HTTP, including the JSON gateway, on port 2379 in addition
-                      to gRPC. Port 2382 always does.
+                      to gRPC.
 
 
-                      Enable it for HTTP clients that discover members, such as Patroni, because members advertise
-                      port 2379. With TLS, gRPC then goes through etcd''s HTTP server, where heavy reads can delay
-                      watches. Leave it off for a kube-apiserver.'
+                      Port 2382 always serves HTTP. Enable this field for HTTP clients that discover members, such
+                      as Patroni, because members advertise port 2379. With TLS, gRPC then goes through etcd''s
+                      HTTP server, where heavy reads can delay watches. Leave it off for a kube-apiserver.'
                     type: boolean
                   quotaBackendBytes:
                     anyOf:
@@ -4178,10 +4193,10 @@ spec:
 
 
                           The server certificates include the load balancer address or, for NodePort, the addresses
-                          of all nodes. With more than 100 nodes, they include only previously included addresses
-                          and the nodes in status (at least three, if that many are ready). Add other addresses
-                          that clients use to spec.tls.client.extraSANs. If the operator has no permission to read
-                          nodes, status lists none, and you must add all node addresses yourself.'
+                          of all nodes. With more than 100 nodes, the certificates keep the addresses that they
+                          already have, and gain only those that the status lists (at least three nodes, if that
+                          many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If
+                          the operator has no permission to read nodes, you must add all node addresses there.'
                         enum:
                         - ClusterIP
                         - NodePort
@@ -4246,8 +4261,8 @@ spec:
                 properties:
                   acceptDataLoss:
                     default: false
-                    description: Recover from the forceFrom member even if another member has newer writes, or is
-                      unreachable and may have.
+                    description: Recover from the forceFrom member even if another member has newer writes, or cannot
+                      be checked for them.
                     type: boolean
                   forceFrom:
                     description: 'Name of the member to recover the cluster from. Recovery runs once, for the loss
@@ -4268,8 +4283,8 @@ spec:
                     - message: must be the name of a member, such as tenant-a-2
                       rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
                   revisionBump:
-                    description: 'How far above the highest known revision the data starts after a restore, a rollback
-                      or forceFrom.
+                    description: 'Amount added to the highest known etcd revision after a restore, a rollback or
+                      a recovery with forceFrom, so that clients never see the revision go backwards.
 
 
                       If omitted, the starting revision is derived from the time. It is then below 1e14, and above
@@ -4441,8 +4456,8 @@ spec:
                           a client CA rotation.
 
 
-                          After this time, the cluster is Degraded and names the ApiServerBindings. The rotation
-                          keeps waiting for them unless you force it; see status.clientCARotation.'
+                          After this time, the cluster is Degraded, and the message lists the outdated ApiServerBindings.
+                          The rotation keeps waiting for them unless you force it; see status.clientCARotation.'
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -4515,9 +4530,9 @@ spec:
 
                           Managed: the operator issues and renews them, and clients use the Secret <name>-client.
                           Provided: the operator uses the CA in secretRef. Issuer: it requests them from the cert-manager
-                          issuer in issuerRef. In both modes, every client certificate from the same root CA is
-                          accepted, so clusters that share a CA can access each other''s data. Disabled: anyone
-                          who can reach the Service can read and write all keys; use only for testing.'
+                          issuer in issuerRef. With Provided and Issuer, every client certificate from the same
+                          root CA is accepted, so clients of clusters that share a CA can access all of those clusters.
+                          Disabled: anyone who can reach the Service can read and write all keys; use only for testing.'
                         enum:
                         - Managed
                         - Provided
@@ -4688,7 +4703,7 @@ spec:
 
                   A running cluster can change to another patch release or to the next minor version, with a rolling
                   restart. You can return to the previous version while at least one member still runs it. After
-                  that, the previous minor version requires spec.allowDowngradeTo.'
+                  that, returning to the previous minor version requires spec.allowDowngradeTo.'
                 maxLength: 32
                 minLength: 1
                 type: string
@@ -4710,8 +4725,9 @@ spec:
                     type: boolean
                   phase:
                     description: 'Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a rolling
-                      restart is ending older watches. Enforced: etcd matches the spec, except for refused users.
-                      Disabling: spec.accessControl.enabled was set to false. Unknown: etcd''s users cannot be read.'
+                      restart is ending watches that were opened with earlier permissions. Enforced: etcd matches
+                      the spec, except for refused users. Disabling: spec.accessControl.enabled was set to false.
+                      Unknown: etcd''s users cannot be read.'
                     enum:
                     - Pending
                     - Revoking
@@ -5269,7 +5285,8 @@ spec:
 
                       Stopping: all members are stopping. ForcingNewCluster: the source member is forming a single-member
                       cluster. BumpingRevision: its data is being copied with a higher revision. Switching: the
-                      copy is recorded on the volumes. Completed: the member starts and the others join.'
+                      operator is switching the member to that copy. Completed: the member starts and the others
+                      join.'
                     enum:
                     - Stopping
                     - ForcingNewCluster
@@ -5323,7 +5340,7 @@ spec:
                       data.
 
 
-                      Staging: the backup is being staged next to the current data while the members keep serving.
+                      Staging: the backup is being written next to the current data while the members keep serving.
                       Stopping: all members are stopping. Starting: the restored cluster is starting and being checked.
                       Completed: it serves the restored data. Failed: the message gives the cause and says which
                       data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous
@@ -5364,12 +5381,13 @@ spec:
                 - since
                 type: object
               restoreHistory:
-                description: 'Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster
-                  IDs (ID/replaced).
+                description: 'Finished restore requests and former etcd cluster IDs. A recreated EtcdRestore that
+                  is listed here is skipped.
 
 
-                  The list is also stored on the members'' PersistentVolumeClaims. A recreated EtcdRestore that
-                  is listed is skipped.'
+                  ID: the members switched to the data of this request. ID/rollback: the request was rolled back.
+                  ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the
+                  cluster had this etcd cluster ID before. The list is also stored on the members'' PersistentVolumeClaims.'
                 items:
                   maxLength: 512
                   type: string
@@ -5394,9 +5412,9 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
-                      take over.'
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
                     enum:
                     - Active
                     - Released
@@ -5595,8 +5613,9 @@ spec:
                   rule: self == oldSelf
               cutover:
                 default: false
-                description: 'Change to true to stop all writes to the source, copy its data, and open the target.
-                  Change back to false to cancel, which is possible until the phase is Switching.
+                description: 'Change to true to start the cutover, which stops all writes to the source, copies
+                  its data, and lets the target accept writes. Change back to false to cancel, which is possible
+                  until the phase is Switching.
 
 
                   An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot
@@ -5604,8 +5623,9 @@ spec:
                 type: boolean
               fenceTimeout:
                 default: 10m
-                description: Maximum time from the phase Copying to the phase Switching. When it expires, the operator
-                  aborts the cutover and the source accepts writes again. You can extend it during a cutover.
+                description: Maximum time from the phase Copying, which blocks writes to the source, to the phase
+                  Switching. When it expires, the operator aborts the cutover and the source accepts writes again.
+                  You can extend it during a cutover.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -5669,8 +5689,8 @@ spec:
                             type: string
                         type: object
                       resources:
-                        description: 'Compute resources of each container. They replace the defaults, which have
-                          small requests and set both limits.
+                        description: 'Compute resources of each container. They replace the defaults: small requests,
+                          and CPU and memory limits.
 
 
                           Restores, test restores and quorum recovery run etcd in a helper pod. They can need as
@@ -5772,8 +5792,8 @@ spec:
                     description: 'Client URLs of the members, such as https://192.0.2.1:2379.
 
 
-                      Address the members directly. Fenced members are not ready, so a Service or a load balancer
-                      stops routing to them.'
+                      Address the members directly. While the cutover blocks writes, the members are not ready,
+                      so a Service or a load balancer stops routing to them.'
                     items:
                       maxLength: 300
                       type: string
@@ -5844,25 +5864,26 @@ spec:
                     - message
                     type: object
                   copyStartedAt:
-                    description: Time when the phase Copying began. If it is omitted, this cutover has not fenced
-                      the source.
+                    description: Time when the phase Copying began. If omitted, this cutover has not blocked writes
+                      to the source.
                     format: date-time
                     maxLength: 64
                     type: string
                   fenceID:
-                    description: The fence is a CORRUPT alarm for this member ID, in hexadecimal. No member has
-                      the ID.
+                    description: Member ID, in hexadecimal, of the CORRUPT alarm that blocks writes (the fence).
+                      No real member has this ID.
                     maxLength: 512
                     type: string
                   fencedRevision:
-                    description: Revision of the fenced source, which the snapshot has.
+                    description: Revision of the source after writes were blocked. The snapshot has the same revision.
                     type: integer
                   id:
                     description: Identifies the cutover in the names of its objects.
                     maxLength: 512
                     type: string
                   liftedAt:
-                    description: Time when the operator confirmed that the source's fence is lifted.
+                    description: Time when the operator confirmed that the alarm that blocked writes to the source
+                      is disarmed.
                     format: date-time
                     maxLength: 64
                     type: string
@@ -5872,12 +5893,13 @@ spec:
                     maxLength: 64
                     type: string
                   targetClusterID:
-                    description: etcd cluster ID of the empty target, in hexadecimal. If it is omitted, this cutover
-                      has not fenced the target.
+                    description: etcd cluster ID of the empty target, in hexadecimal. If omitted, this cutover has
+                      not blocked writes to it.
                     maxLength: 512
                     type: string
                   targetUID:
-                    description: UID of the EtcdCluster. The cutover does not continue with a recreated one.
+                    description: UID of the target EtcdCluster. The cutover does not continue if that object is
+                      deleted and recreated.
                     maxLength: 512
                     type: string
                 required:
@@ -5912,9 +5934,9 @@ spec:
                 x-kubernetes-list-type: atomic
               conditions:
                 description: 'Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks
-                  found no blocker. SourceFenced: the source rejected writes when it was last checked. It is not
-                  checked after the target has opened. The condition is Unknown while the fence is being set or
-                  lifted. Degraded: a problem needs attention.'
+                  found no blocker. SourceFenced: the source rejected writes when it was last checked. Checks end
+                  once the target accepts writes. SourceFenced is Unknown while writes are being blocked or unblocked.
+                  Degraded: a problem needs attention.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -5959,7 +5981,7 @@ spec:
                 x-kubernetes-list-type: map
               cutoverAllowed:
                 description: Whether the operator has seen spec.cutover set to false since the object's creation
-                  or its last cutover. Only then does true start a cutover.
+                  or its last cutover. Only then does setting spec.cutover to true start a cutover.
                 type: boolean
               deadline:
                 description: Time when the operator aborts the cutover, unless the phase is Switching by then.
@@ -5978,8 +6000,9 @@ spec:
                 type: string
               liftFenceCommand:
                 description: Command that makes the source accept writes again if the operator is unavailable. It
-                  is shown only while running it loses no data. Run it in a directory that has the keys of the source's
-                  Secrets as files. It clears every alarm, so check `alarm list` first.
+                  is shown only while running it loses no data. Run it in a directory that has one file for each
+                  key of the source's Secrets, such as ca.crt. It disarms every alarm, so check `etcdctl alarm list`
+                  first.
                 maxLength: 4096
                 type: string
               message:
@@ -5990,7 +6013,7 @@ spec:
                 description: The metadata.generation that this status is based on.
                 type: integer
               openedAt:
-                description: Time when the operator saw the target open for writes.
+                description: Time when the operator saw that the target accepts writes.
                 format: date-time
                 maxLength: 64
                 type: string
@@ -6000,10 +6023,11 @@ spec:
 
                   Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing
                   has changed yet. Preparing: the cutover has started, and the source still accepts writes. Copying:
-                  the source is being fenced and saved. Restoring: the target is loading the snapshot. Verifying:
-                  both are being compared. Switching: the target is being opened, and the cutover can no longer
-                  be canceled. Completed: the target accepts writes, and the source stays fenced. Aborting, Aborted:
-                  the source and the target are returning or have returned to their previous state.'
+                  the operator blocks writes to the source and saves a snapshot. Restoring: the target is loading
+                  the snapshot. Verifying: the source and the target are being compared. Switching: the operator
+                  is enabling writes on the target, and the cutover can no longer be canceled. Completed: the target
+                  accepts writes, and the source still rejects them. Aborting, Aborted: the source and the target
+                  are returning or have returned to their previous state.'
                 enum:
                 - Checking
                 - Blocked
@@ -6030,9 +6054,9 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
-                      take over.'
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
                     enum:
                     - Active
                     - Released
@@ -6290,12 +6314,13 @@ spec:
                 type: object
               forMigration:
                 default: false
-                description: 'Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
+                description: 'Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
 
 
-                  The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the
-                  restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence.
-                  It is refused after the copy has been opened.'
+                  The copy keeps the source''s revisions, its history, and the alarm with which the migration blocks
+                  writes (the fence). The EtcdCluster must have that alarm before the restore, and still rejects
+                  writes afterward. A rollback returns to the previous data and disarms the alarm. A rollback is
+                  refused once writes to the copy have been enabled.'
                 type: boolean
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this EtcdRestore and create another'
@@ -6619,8 +6644,9 @@ spec:
                   newCluster, which has no current data.
 
 
-                  The snapshot is encrypted for the recipients of a schedule of the cluster. If there are none,
-                  it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption.'
+                  If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the
+                  same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else
+                  for the keys in spec.decryption. If none of these exist, it is not encrypted.'
                 type: boolean
             required:
             - from
@@ -6712,7 +6738,7 @@ spec:
 
 
                   Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging:
-                  the backup is being staged next to the current data. Stopping, Starting: all members are switching
+                  the backup is being written next to the current data. Stopping, Starting: all members are switching
                   to the restored data. RollingBack: they are returning to the previous data. Completed, Failed,
                   RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished,
                   and the restore did not run again. Canceled: spec.rollback was set before the restore started.
@@ -6743,9 +6769,9 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     type: string
                   state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                      next one has not started yet. Revoked: the shard has no leader, and another one is about to
-                      take over.'
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
                     enum:
                     - Active
                     - Released

@@ -42,8 +42,8 @@ from etcd_operator.runtime.watches import Watcher
 
 #: One `kubectl apply` installs both the CRDs and the operator, so the CRDs may appear slightly later.
 CRD_WAIT_SECONDS = 30.0
-#: How long reconciles may continue after SIGTERM. A standby should take over within two seconds, and every step is
-#: safe to interrupt.
+#: How long reconciles may continue after SIGTERM. The time is short, so that a standby replica can take over within two
+#: seconds. A reconcile is safe to cancel at any point.
 STOP_GRACE_SECONDS = 0.7
 #: How long to wait for the watches to stop after the Lease is released.
 WATCHES_GRACE_SECONDS = 2.0
@@ -178,7 +178,7 @@ class Operator:
                 health_port=self.health_port,
             )
 
-            # Leader election has its own client, so renewals bypass the write guard and the rate limit.
+            # Leader election has its own client, so Lease requests bypass the `may_write` check and the rate limit.
             election_client = Kube(
                 await Connection.open(),
                 timeout=REQUEST_TIMEOUT_FRACTION * settings.lease_duration_seconds,

@@ -34,7 +34,7 @@ OptionalName = Annotated[str | None, Argument(metavar="NAME", help="Name of the 
 AllNamespaces = Annotated[bool, Option("--all-namespaces", "-A", help="List across all namespaces.")]
 Format = Annotated[Output | None, Option("--output", "-o", help="Print the result in this format.")]
 Wait = Annotated[bool, Option("--wait", help="Show the progress until the operation ends.")]
-Timeout = Annotated[str, Option(metavar="DURATION", help="Time limit for --wait. The operation continues after it.")]
+Timeout = Annotated[str, Option(metavar="DURATION", help="Time limit for --wait. The operation is not canceled.")]
 DryRun = Annotated[bool, Option("--dry-run", help="Validate and print the manifest without changing anything.")]
 Yes = Annotated[bool, Option("--yes", "-y", help="Do not ask for confirmation.")]
 Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration.")]
@@ -147,8 +147,8 @@ def backup(
 ) -> None:
     """Take a backup now.
 
-    By default, the store and the recipients are those of the cluster's schedule or, without a schedule, those of its
-    latest backup. With --claim or --store, the backup is encrypted only if you pass --recipient.
+    By default, the backup uses the store and the encryption recipients of the cluster's schedule or, without a
+    schedule, of its latest backup. With --claim or --store, the backup is encrypted only if you pass --recipient.
     """
     from kubectl_etcd.commands.backups import create_backup
 
@@ -189,7 +189,8 @@ def restore(
     name: Name,
     backup: Annotated[str | None, Option("--from", metavar="BACKUP", help="EtcdBackup to restore.")] = None,
     latest: Annotated[
-        bool, Option("--latest", help="Restore the newest completed backup, except safety snapshots and corrupt data.")
+        bool,
+        Option("--latest", help="Restore the newest completed backup that is not a safety snapshot or marked Corrupt."),
     ] = False,
     file: Annotated[
         Path | None,
@@ -219,7 +220,8 @@ def restore(
 
     Writes made after the backup are lost. The command shows the loss and asks for confirmation.
 
-    --from-file uploads the file to a new PersistentVolumeClaim, which also receives the safety snapshot.
+    By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
+    file to a new PersistentVolumeClaim, which also receives the safety snapshot.
     """
     from kubectl_etcd.commands.backups import restore_backup, roll_back
     from kubectl_etcd.commands.upload import restore_file
@@ -307,7 +309,9 @@ def downgrade(
         str | None, Option("--to", metavar="VERSION", help="A release of the previous minor version, such as 3.6.16.")
     ] = None,
     cancel: Annotated[bool, Option("--cancel", help="Return to the version from before the downgrade.")] = False,
-    image: Annotated[str | None, Option(help="New spec.image.repository. Required if it has a tag or digest.")] = None,
+    image: Annotated[
+        str | None, Option(help="New spec.image.repository. Required if the current one has a tag or digest.")
+    ] = None,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = DEFAULT_TIMEOUT,
@@ -350,7 +354,7 @@ def rotate_ca(
     name: Name,
     ca: Annotated[Side, Option(help="The CA to replace.")],
     force: Annotated[
-        bool, Option("--force", help="Continue the current client CA rotation without waiting for bound API servers.")
+        bool, Option("--force", help="Continue the current client CA rotation without waiting for ApiServerBindings.")
     ] = False,
     yes: Yes = False,
     wait: Wait = False,
@@ -358,7 +362,10 @@ def rotate_ca(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Replace a CA and all certificates that it issued. With a cert-manager issuer, switch to its current CA."""
+    """Replace a CA and all certificates that it issued.
+
+    If a cert-manager issuer provides the certificates, they are requested again from that issuer's current CA.
+    """
     from kubectl_etcd.commands.maintenance import force_rotation, request_rotation
 
     run = force_rotation if force else request_rotation
@@ -388,7 +395,7 @@ def hibernate(
     ctx: Context,
     name: Name,
     force: Annotated[
-        bool, Option("--force", help="Hibernate despite bound API servers, running backups and unhealthy members.")
+        bool, Option("--force", help="Hibernate despite ApiServerBindings, running backups and unhealthy members.")
     ] = False,
     yes: Yes = False,
     wait: Wait = False,
@@ -496,7 +503,8 @@ def migrate_start(
         str | None, Option(metavar="SECRET", help="Existing Secret with the keys username and password.")
     ] = None,
     kubeadm_kubeconfig: Annotated[
-        Path | None, Option(metavar="FILE", help="Administrator kubeconfig of the kubeadm cluster to switch.")
+        Path | None,
+        Option(metavar="FILE", help="Administrator kubeconfig of a kubeadm cluster to switch to the new etcd."),
     ] = None,
     fence_timeout: Annotated[
         str | None, Option(metavar="DURATION", help="Abort a cutover that takes longer than this. Default: 10m.")
@@ -508,8 +516,8 @@ def migrate_start(
 ) -> None:
     """Create a migration and show the result of its preflight check.
 
-    Nothing changes on the source. Files and the password are stored in Secrets. The exit code is 1 if the migration is
-    blocked.
+    Nothing changes on the source, which is the etcd that you migrate from. The files and the password that you pass are
+    stored in Secrets. The exit code is 1 if the migration is blocked.
     """
     from kubectl_etcd.commands.migrate import start_migration
 
@@ -551,7 +559,7 @@ def migrate_cutover(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Stop writes to the source, copy its data, and open the target.
+    """Stop writes to the source, copy its data, and let the target accept writes.
 
     The command shows the consequences and asks for confirmation. Run it again to follow a cutover that is in progress,
     or to retry one that was aborted. Ctrl-C does not cancel the cutover.

@@ -19,7 +19,7 @@ NO_FILES = ":4"
 _TIMEOUT_SECONDS = 3
 
 _FILE_PARAMETERS = ("file", "directory", "store", "kubeconfig", "cacert", "cert", "key", "kubeadm_kubeconfig")
-#: The resource whose names are the values of a parameter.
+#: For each command parameter, the Kubernetes resource whose object names are offered as completions.
 _RESOURCES = {
     "name": f"etcdclusters.{GROUP}",
     "backup": f"etcdbackups.{GROUP}",

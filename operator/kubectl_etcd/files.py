@@ -16,7 +16,7 @@ from kubectl_etcd.errors import CommandError
 
 
 def check_target(path: Path, *, force: bool) -> None:
-    """Raise `CommandError` if the path must not be replaced."""
+    """Raise `CommandError` unless the path is unused, or is a regular file that `force` allows to overwrite."""
     if str(path) == "-" or path.is_symlink() or (path.exists() and not path.is_file()):
         raise CommandError(f"{path} is not a regular file. Specify a file name.")
     if path.exists() and not force:
@@ -58,7 +58,8 @@ def read_pem(path: Path, kind: Literal["CERTIFICATE", "PRIVATE KEY"], *, flag: s
 def check_snapshot(path: Path, *, sha256: str | None, allow_missing_checksum: bool) -> tuple[int, str]:
     """Check a snapshot file's format and checksums. Return its size in bytes and its SHA-256. Raises `CommandError`.
 
-    The restore checks the version, the quota and the free space later, because those need the unpacked database.
+    The etcd version, the quota and the free space are checked later by the operator's restore, because those checks
+    need the unpacked database.
     """
     if not path.is_file():
         cause = "is not a regular file" if path.exists() else "does not exist"

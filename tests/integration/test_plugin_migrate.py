@@ -162,4 +162,4 @@ def test_other_commands_include_the_migration(plugin: Plugin, kubectl: Kubectl, 
         assert b"https://REDACTED@192.0.2.1" in file.read()
     keys = [f"--from-literal={key}={key}" for key in ("ca.crt", "tls.crt", "tls.key", "endpoints")]
     kubectl.ok("create", "secret", "generic", "a-client", *keys)
-    assert "m has not opened this cluster" in plugin.try_run("export", "a", "--for", "env", "--dir", tmp_path).stderr
+    assert "m has not finished moving data" in plugin.try_run("export", "a", "--for", "env", "--dir", tmp_path).stderr

@@ -34,7 +34,7 @@ def _build_parser() -> argparse.ArgumentParser:
 
     add("save", "backup.save:main", "Save a snapshot to the backup store.")
     add("remove", "backup.remove:main", "Delete a backup from its store.")
-    add("relay", "restore.relay:main", "Serve a backup from a volume to staging pods.")
+    add("relay", "restore.relay:main", "Serve a backup from a volume to the pods that restore it.")
 
     receive = add("receive", "restore.receive:main", "Store a file that is sent to standard input.")
     receive.add_argument("path", type=Path, help="Destination of the file.")
@@ -48,7 +48,7 @@ def _build_parser() -> argparse.ArgumentParser:
 
     download = add("stage-fetch", "restore.stage:download_snapshot", "Download a backup to a member's volume.")
     copy = add("stage-copy", "restore.stage:prepare_copy", "Prepare to copy an existing data directory.")
-    finish = add("stage-finish", "restore.stage:finish", "Move staged data to its final directory.")
+    finish = add("stage-finish", "restore.stage:finish", "Move restored data to its final directory.")
     clean = add("clean", "datadir.clean:clean", "Delete old data directories.")
     for command in (download, copy, finish, clean):
         command.add_argument("volume", type=Path, help="Parent of the member's data directories.")
@@ -65,9 +65,9 @@ def _build_parser() -> argparse.ArgumentParser:
         command.add_argument("directory", type=Path, help="The member's data directory.")
 
     add("migration-check", "migration.check:main", "Inspect the source of a migration without changing it.")
-    add("migration-copy", "migration.copy:main", "Fence the source of a migration and save its snapshot.")
+    add("migration-copy", "migration.copy:main", "Block writes to a migration's source, and save its snapshot.")
     add("migration-verify", "migration.verify:main", "Prove that the target of a migration equals the source.")
-    add("migration-lift", "migration.lift:main", "Lift the fence of a migration from its source.")
+    add("migration-lift", "migration.lift:main", "Let the source of a migration accept writes again.")
     add("migration-leases", "migration.leases:main", "Renew the source's live leases on the target of a migration.")
 
     configure = add("configure-apiserver", "apiserver.main:main", "Set the etcd flags of this node's kube-apiserver.")

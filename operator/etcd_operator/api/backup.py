@@ -57,7 +57,8 @@ class EtcdBackupSpec(ApiModel):
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
     """Whether the stored backup is kept (Retain) or deleted (Delete) when this EtcdBackup is deleted.
 
-    A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
+    If this object was recreated from an export, the original may still use the stored backup. Delete then applies only
+    if you set the annotation externaletcd.io/owns-stored-backup to the UID of this object.
     """
     resources: ResourceRequirements | None = None
     """Compute resources of each container in the pods that save and delete the backup.

@@ -1,4 +1,8 @@
-"""The ApiServerBinding resource, from which `crds/apiserverbindings.yaml` is generated."""
+"""The ApiServerBinding resource, from which `crds/apiserverbindings.yaml` is generated.
+
+The target of a binding is the kube-apiserver that it configures. An agent is a pod that edits the kube-apiserver
+manifest on one kubeadm node. A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
+"""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -121,7 +125,7 @@ _HEX_ID = Field(min_length=1, max_length=16, pattern="^[0-9a-f]+$")
 
 
 class BindingMigration(ApiModel):
-    """The instructions of an EtcdMigration. The condition ReadyForCutover answers each generation."""
+    """Instructions from an EtcdMigration. The condition ReadyForCutover reports the result for each generation."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -133,18 +137,24 @@ class BindingMigration(ApiModel):
     name: Annotated[str, _NAME]
     """Name of the EtcdMigration, in the binding's namespace."""
     stage: Literal["Check", "Standby"]
-    """Check only reads the control plane. Standby starts an agent on every node, which requires that the EtcdCluster is
-    not fenced yet. Each agent switches its API server when the EtcdCluster has the data and no fence, and the source
-    still has its fence. Returning to Check or deleting the binding deletes the agents as soon as the EtcdCluster is
-    empty and not fenced. After the EtcdCluster has opened, they stay.
+    """Check only inspects the control plane. Standby starts an agent pod on every control plane node, which must happen
+    before the migration blocks writes to the EtcdCluster.
+
+    Each agent switches its API server once the EtcdCluster has the copied data and accepts writes, provided that the
+    source etcd still rejects writes. If you return to Check or delete the binding, the agents are deleted as soon as
+    the EtcdCluster is empty and accepts writes. They are kept if it may already be serving the copied data.
     """
     fence_id: Annotated[str | None, _HEX_ID, Field(alias="fenceID")] = None
-    """Member ID of the fence of this attempt, in hexadecimal. Another value replaces the agents."""
+    """Member ID, in hexadecimal, of the CORRUPT alarm with which this cutover blocks writes (the fence).
+
+    Changing it replaces the agent pods.
+    """
     source_cluster_id: Annotated[str | None, _HEX_ID, Field(alias="sourceClusterID")] = None
     """Cluster ID of the etcd that every API server must currently use, in hexadecimal."""
     probe: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
-    """Change this number to request a new confirmation that every agent is alive. Unless it is 0, every agent must
-    also see the source's fence. Then wait until ReadyForCutover is True or False for the new generation.
+    """Change this number to check again that every agent pod is running, then wait until ReadyForCutover is True or
+    False for the new generation. Unless the number is 0, every agent must also see the alarm that blocks writes to the
+    source etcd.
     """
 
 
@@ -193,7 +203,10 @@ class ApiServerBindingSpec(ApiModel):
     If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under this prefix.
     """
     accept_different_data: bool = False
-    """Allow the switch even if the API server's current etcd contains different objects, which it will not see."""
+    """Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
+
+    After the switch, the API server sees only the objects in the EtcdCluster.
+    """
     allow_host_cluster: bool = False
     """Allow the target to be the API server that the operator itself depends on."""
     deletion_policy: Literal["Retain", "Revert"] = "Retain"
@@ -239,13 +252,14 @@ MigrationNodeState = Literal["Pending", "Waiting", "Switching", "Switched", "Fai
 
 
 class MigrationNodeStatus(ApiModel):
-    """The part of one control plane node in a migration."""
+    """The progress of one control plane node in a migration."""
 
     name: ShortText
     """Name of the node."""
     state: MigrationNodeState
-    """Pending: no agent has confirmed that it waits. Waiting: the agent waits for the EtcdCluster to open. Switching:
-    the API server restarts. Switched: the API server uses the EtcdCluster. Failed: the agent has failed or is silent.
+    """Pending: the node's agent pod has not reported yet. Waiting: the agent is waiting for the EtcdCluster to accept
+    writes with the copied data. Switching: the API server is restarting. Switched: the API server uses the EtcdCluster.
+    Failed: the agent has failed, is missing, or has stopped reporting.
     """
 
 
@@ -291,12 +305,14 @@ class ApiServerBindingStatus(ApiModel):
     migration: BindingMigrationStatus | None = None
     """Progress of spec.migration. Omitted without it."""
     stacked_etcd: Literal["Retired"] | None = None
-    """Retired once spec.stackedEtcd has been applied to every node."""
+    """Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on every node."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if
-    a problem blocks further updates. Degraded: a problem needs attention. ReadyForCutover, only with spec.migration:
-    True if the checks passed (Check) or every agent is waiting or has switched (Standby), False if a problem prevents
-    the cutover, and Unknown while the operator waits for an answer. It has no meaning after the EtcdCluster has opened.
+    a problem blocks further updates. Degraded: a problem needs attention.
+
+    ReadyForCutover is present only with spec.migration. It is True if the checks passed (stage Check), or if every
+    agent pod is waiting or has switched its API server (stage Standby). It is False if a problem prevents the cutover,
+    and Unknown until the result is known. Ignore it once the EtcdCluster accepts writes with the copied data.
     """
 
 

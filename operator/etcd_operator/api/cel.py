@@ -16,7 +16,7 @@ def is_duration(expression: str) -> str:
 def is_quantity(expression: str) -> str:
     """Return CEL that checks whether `expression` is a Kubernetes quantity.
 
-    An exponent can have two digits. The API server would compute every digit of a number such as 1e999999999.
+    The exponent is limited to two digits, because the API server would compute every digit of 1e999999999.
     """
     return f"!string({expression}).matches('[eE][+-]?[0-9]{{3}}') && isQuantity(string({expression}))"
 

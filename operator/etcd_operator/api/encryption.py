@@ -1,7 +1,8 @@
 """Backup encryption with age (age-encryption.org/v1). A recipient is a public key, and an identity a private key.
 
-The API server quotes a value that fails a pattern or a rule of its own field, and a duplicate in a set. A user can
-paste a private key by mistake, so every rule here belongs to an object, whose value the API server does not quote.
+A user can paste a private key by mistake, and validation errors must not repeat it. The API server quotes a string
+that fails a pattern or a rule on its own field, or that is a duplicate in a set. It does not quote objects, so every
+rule here is attached to the enclosing object.
 """
 
 from typing import Annotated, ClassVar
@@ -11,7 +12,8 @@ from pydantic import Field
 from etcd_operator.api.base import ATOMIC, ApiModel, LocalObjectReference, Rule
 
 MAX_RECIPIENTS = 32
-#: A recipient has 62 characters. The API server skips the rules and their messages if a string exceeds this limit.
+#: A recipient has 62 characters. The limit is much higher, so that a pasted private key gets the message of the rules
+#: below. The API server skips the rules if a string exceeds its limit.
 _Recipient = Annotated[str, Field(max_length=4096)]
 _PRIVATE_KEY_PATTERN = "(?i)AGE-SECRET-KEY-|PRIVATE KEY"
 #: An X25519 key in Bech32. The controllers verify its checksum.

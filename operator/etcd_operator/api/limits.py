@@ -7,8 +7,8 @@ from typing import Annotated, Any
 from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler, WrapSerializer
 from pydantic_core import CoreSchema
 
-#: The only key of a free-form field whose content was too large to read. Validation reports the field. If the key
-#: reached a generated object nevertheless, the API server would reject it as unknown.
+#: A marker. The content of an oversized free-form field is replaced with an object that has only this key, and
+#: validation then reports the field. If the key still reached a generated object, the API server would reject it.
 TOO_LARGE = "externaletcd.io/too-large"
 
 
@@ -49,7 +49,8 @@ class FreeFormLimit:
         )
 
 
-#: During a rollout, the cluster record has four copies of both fields. It must fit in the 256 KiB for annotations.
+#: The operator records the applied spec of an EtcdCluster in an annotation. During a rollout, that record has four
+#: copies of spec.podTemplate and spec.options.extra, and must still fit in the 256 KiB allowed for annotations.
 POD_TEMPLATE_LIMIT = FreeFormLimit(max_bytes=32 * 1024, max_values=2000)
 EXTRA_OPTIONS_LIMIT = FreeFormLimit(max_bytes=16 * 1024, max_values=500)
 #: Enough for three pod templates and the other fields.
@@ -66,7 +67,8 @@ def string_map_schema(*, max_value_length: int) -> dict[str, Any]:
 class Truncated:
     """Limits the length of a status string or list in the CRD, and truncates a longer value when it is serialized.
 
-    The status quotes members, pods and other clusters. Their text must not make the API server reject the whole status.
+    A status includes text from members, pods and other clusters. Overlong text must not make the API server reject the
+    whole status.
     """
 
     length: int

@@ -1,4 +1,9 @@
-"""The EtcdMigration resource, from which `crds/etcdmigrations.yaml` is generated."""
+"""The EtcdMigration resource, from which `crds/etcdmigrations.yaml` is generated.
+
+A migration copies an existing etcd cluster (the source) into an empty EtcdCluster (the target). The cutover is the part
+that stops writes to the source, copies the data and lets the target accept writes. Writes are stopped with a fence,
+which is an etcd alarm (see `core.etcd.fence`). Lifting a fence disarms that alarm.
+"""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -50,7 +55,7 @@ MigrationPhase = Literal[
 ]
 #: The phases of a cutover that can still be canceled.
 CANCELABLE_PHASES = ("Preparing", "Copying", "Restoring", "Verifying")
-#: The phases after the decision to open the target.
+#: The phases after the decision to let the target accept writes.
 COMMITTED_PHASES = ("Switching", "Completed")
 
 _Endpoint = Annotated[
@@ -93,7 +98,8 @@ class MigrationSource(ApiModel):
     ]
     """Client URLs of the members, such as https://192.0.2.1:2379.
 
-    Address the members directly. Fenced members are not ready, so a Service or a load balancer stops routing to them.
+    Address the members directly. While the cutover blocks writes, the members are not ready, so a Service or a load
+    balancer stops routing to them.
     """
     tls_ref: LocalObjectReference | None = None
     """Secret with the source's CA in ca.crt and, optionally, a client certificate in tls.crt and tls.key."""
@@ -102,7 +108,7 @@ class MigrationSource(ApiModel):
 
 
 class KubeadmMigration(KubeadmTarget):
-    """A kubeadm control plane that uses the source. The fields become those of an ApiServerBinding."""
+    """A kubeadm control plane that uses the source. The operator copies these fields to an ApiServerBinding."""
 
     endpoints: Literal["Proxy", "Members"] = "Proxy"
     """Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster. Members lists every
@@ -126,14 +132,14 @@ class EtcdMigrationSpec(ApiModel):
     ApiServerBinding with the name of this EtcdMigration. Immutable during and after a cutover.
     """
     cutover: bool = False
-    """Change to true to stop all writes to the source, copy its data, and open the target. Change back to false to
-    cancel, which is possible until the phase is Switching.
+    """Change to true to start the cutover, which stops all writes to the source, copies its data, and lets the target
+    accept writes. Change back to false to cancel, which is possible until the phase is Switching.
 
     An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot cause an outage.
     """
     fence_timeout: Annotated[Duration, _FENCE_TIMEOUT_RULE] = Duration("10m")
-    """Maximum time from the phase Copying to the phase Switching. When it expires, the operator aborts the cutover and
-    the source accepts writes again. You can extend it during a cutover.
+    """Maximum time from the phase Copying, which blocks writes to the source, to the phase Switching. When it expires,
+    the operator aborts the cutover and the source accepts writes again. You can extend it during a cutover.
     """
     snapshot_storage_class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """StorageClass of the temporary volume for the snapshot. Defaults to that of the target's members. Set it if that
@@ -181,25 +187,25 @@ class Attempt(ApiModel):
     id: ShortText
     """Identifies the cutover in the names of its objects."""
     fence_id: Annotated[ShortText, Field(alias="fenceID")]
-    """The fence is a CORRUPT alarm for this member ID, in hexadecimal. No member has the ID."""
+    """Member ID, in hexadecimal, of the CORRUPT alarm that blocks writes (the fence). No real member has this ID."""
     started_at: Time
     """Time when the phase Preparing began."""
     target_uid: Annotated[ShortText | None, Field(alias="targetUID")] = None
-    """UID of the EtcdCluster. The cutover does not continue with a recreated one."""
+    """UID of the target EtcdCluster. The cutover does not continue if that object is deleted and recreated."""
     target_cluster_id: Annotated[ShortText | None, Field(alias="targetClusterID")] = None
-    """etcd cluster ID of the empty target, in hexadecimal. If it is omitted, this cutover has not fenced the target."""
+    """etcd cluster ID of the empty target, in hexadecimal. If omitted, this cutover has not blocked writes to it."""
     copy_started_at: Time | None = None
-    """Time when the phase Copying began. If it is omitted, this cutover has not fenced the source."""
+    """Time when the phase Copying began. If omitted, this cutover has not blocked writes to the source."""
     fenced_revision: int | None = None
-    """Revision of the fenced source, which the snapshot has."""
+    """Revision of the source after writes were blocked. The snapshot has the same revision."""
     lifted_at: Time | None = None
-    """Time when the operator confirmed that the source's fence is lifted."""
+    """Time when the operator confirmed that the alarm that blocked writes to the source is disarmed."""
     abort: Finding | None = None
     """Why the cutover was aborted."""
 
 
 class Verification(ApiModel):
-    """What the source and the target had in common before the target opened."""
+    """Values that were identical in the source and the target before the target began to accept writes."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]
     """etcd cluster ID of the copy, in hexadecimal."""
@@ -229,10 +235,11 @@ class EtcdMigrationStatus(ApiModel):
     """Phase of the migration.
 
     Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing has changed yet.
-    Preparing: the cutover has started, and the source still accepts writes. Copying: the source is being fenced and
-    saved. Restoring: the target is loading the snapshot. Verifying: both are being compared. Switching: the target is
-    being opened, and the cutover can no longer be canceled. Completed: the target accepts writes, and the source stays
-    fenced. Aborting, Aborted: the source and the target are returning or have returned to their previous state.
+    Preparing: the cutover has started, and the source still accepts writes. Copying: the operator blocks writes to the
+    source and saves a snapshot. Restoring: the target is loading the snapshot. Verifying: the source and the target are
+    being compared. Switching: the operator is enabling writes on the target, and the cutover can no longer be canceled.
+    Completed: the target accepts writes, and the source still rejects them. Aborting, Aborted: the source and the
+    target are returning or have returned to their previous state.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
@@ -246,7 +253,7 @@ class EtcdMigrationStatus(ApiModel):
     """Risks to review before a cutover. They do not prevent it."""
     cutover_allowed: bool | None = None
     """Whether the operator has seen spec.cutover set to false since the object's creation or its last cutover. Only
-    then does true start a cutover.
+    then does setting spec.cutover to true start a cutover.
     """
     attempt: Attempt | None = None
     """The record of the current or most recent cutover."""
@@ -255,13 +262,13 @@ class EtcdMigrationStatus(ApiModel):
     deadline: Time | None = None
     """Time when the operator aborts the cutover, unless the phase is Switching by then."""
     opened_at: Time | None = None
-    """Time when the operator saw the target open for writes."""
+    """Time when the operator saw that the target accepts writes."""
     verification: Verification | None = None
     """Result of the comparison of the source and the target."""
     lift_fence_command: LongText | None = None
     """Command that makes the source accept writes again if the operator is unavailable. It is shown only while running
-    it loses no data. Run it in a directory that has the keys of the source's Secrets as files. It clears every
-    alarm, so check `alarm list` first.
+    it loses no data. Run it in a directory that has one file for each key of the source's Secrets, such as ca.crt.
+    It disarms every alarm, so check `etcdctl alarm list` first.
     """
     binding: ShortText | None = None
     """Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration is deleted."""
@@ -269,8 +276,8 @@ class EtcdMigrationStatus(ApiModel):
     """Name of the EtcdRestore that loads the snapshot into the target."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks found no blocker.
-    SourceFenced: the source rejected writes when it was last checked. It is not checked after the target has opened.
-    The condition is Unknown while the fence is being set or lifted. Degraded: a problem needs attention.
+    SourceFenced: the source rejected writes when it was last checked. Checks end once the target accepts writes.
+    SourceFenced is Unknown while writes are being blocked or unblocked. Degraded: a problem needs attention.
     """
 
 

@@ -1,4 +1,7 @@
-"""Customizations for the pods that the operator creates. Members, proxies and helper pods use the same types."""
+"""Customizations for the pods that the operator creates. Members, proxies and helper pods use the same types.
+
+A helper pod is a temporary pod that runs one task, such as a backup, a restore or a quorum recovery.
+"""
 
 from typing import Annotated, Any, Literal
 
@@ -65,7 +68,7 @@ def _limit_template(value: Any) -> Any:
     return {"spec": {TOO_LARGE: True}} if is_too_large else value
 
 
-#: A template as the user wrote it. One that the operator combines from several can be larger.
+#: A template that the user wrote, with the size limit. Templates that the operator merges from several have no limit.
 UserPodTemplate = Annotated[PodTemplate, BeforeValidator(_limit_template)]
 
 
@@ -73,7 +76,7 @@ class HelperSpec(ApiModel):
     """Customizations for helper pods."""
 
     resources: ResourceRequirements | None = None
-    """Compute resources of each container. They replace the defaults, which have small requests and set both limits.
+    """Compute resources of each container. They replace the defaults: small requests, and CPU and memory limits.
 
     Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much memory as a member.
     """

@@ -35,7 +35,7 @@ MAX_RESTORE_NAME_LENGTH = 42
 #: Label on the EtcdBackup taken before an in-place restore. The value is the name of the EtcdRestore.
 SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 
-#: Phases in which a restore is finished. A Canceled restore is not: it can still start, and needs its backup.
+#: Phases in which a restore is finished. Canceled is not one: such a restore can still start, and needs its backup.
 FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
@@ -113,17 +113,18 @@ class EtcdRestoreSpec(ApiModel):
     """Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be
     taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
 
-    The snapshot is encrypted for the recipients of a schedule of the cluster. If there are none, it is encrypted for
-    the recipients of the source EtcdBackup, or else for the keys in spec.decryption.
+    If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients.
+    Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If
+    none of these exist, it is not encrypted.
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
     for_migration: Annotated[bool, _IMMUTABLE] = False
-    """Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
+    """Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
 
-    The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It
-    must be fenced beforehand. A rollback returns to the previous data and lifts the fence. It is refused after the
-    copy has been opened.
+    The copy keeps the source's revisions, its history, and the alarm with which the migration blocks writes (the
+    fence). The EtcdCluster must have that alarm before the restore, and still rejects writes afterward. A rollback
+    returns to the previous data and disarms the alarm. A rollback is refused once writes to the copy have been enabled.
     """
 
 
@@ -174,7 +175,7 @@ class EtcdRestoreStatus(ApiModel):
     """Phase of the restore.
 
     Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being
-    staged next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack:
+    written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack:
     they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object
     was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set
     before the restore started. The restore starts if you unset it.
@@ -253,8 +254,8 @@ class EtcdRestore(ApiModel):
     def request_id(self) -> str:
         """Identity of the request. Unlike the UID, it stays the same when the object is recreated.
 
-        The store is not included, because its address and credentials can change in a migration. IDs are stored on
-        volumes, so changing this computation would repeat finished restores.
+        The store is not included, because its address and credentials can change when the objects are moved. The IDs
+        of finished restores are stored on the volume claims, so changing this computation would repeat those restores.
         """
         source = self.spec.from_
         references = (self.spec.cluster_ref, self.spec.new_cluster, source.backup_ref, source.schedule_ref)

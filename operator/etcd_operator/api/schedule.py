@@ -51,7 +51,7 @@ class Retention(ApiModel):
     """Number of most recent successful backups to retain."""
     max_age: _ScheduleDuration | None = None
     """How long to retain backups, such as 336h for two weeks, measured back from the latest successful backup.
-    Periods without backups do not count, so nothing expires while no new backups are taken.
+    Periods in which scheduled backups failed or were missed do not count, so nothing expires during an outage.
     """
 
 
@@ -81,7 +81,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     """How backups are verified. Checksum reads each backup back and compares it. Restore also runs a test restore."""
     concurrency_policy: Literal["Allow", "Forbid", "Replace"] = "Forbid"
     """What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it,
-    but never twice in a row, so that slow backups can finish.
+    unless that backup has itself replaced an earlier one. This exception lets slow backups finish.
 
     A backup that has not started, for example because a Secret is missing, is always replaced.
     """

@@ -1,4 +1,7 @@
-"""The shards of the operator, and the record of which shard manages an object."""
+"""The status field that records which shard manages an object.
+
+A shard is one Deployment of the operator that manages a subset of the objects. See `core.kube.shards`.
+"""
 
 from typing import Annotated, Literal
 
@@ -6,7 +9,7 @@ from pydantic import Field
 
 from etcd_operator.api.base import ApiModel
 
-#: The shard that manages everything that no selector matches. An operator without shards is this shard.
+#: The shard that manages everything that no selector matches. Without sharding, it is the only shard.
 DEFAULT_SHARD = "default"
 
 #: The limit keeps the names of a shard's Deployment and pods within 63 characters.
@@ -19,6 +22,6 @@ class ShardStatus(ApiModel):
     name: ShardName
     """Name of the shard."""
     state: Literal["Active", "Released", "Revoked"]
-    """Active: the shard manages the object. Released: the shard has stopped, and the next one has not started yet.
-    Revoked: the shard has no leader, and another one is about to take over.
+    """Active: the shard manages the object. Released: the shard has stopped managing the object, and the next shard
+    has not taken over yet. Revoked: the shard has no leader, and another shard is about to take over.
     """

@@ -40,7 +40,7 @@ SMALL_DOCUMENT = Budget(max_bytes=16 * KIB, max_values=500)
 
 
 class BudgetError(ValueError):
-    """An input exceeds a limit. The message is a predicate, such as "is larger than 64 KiB"."""
+    """An input exceeds a limit. The message, such as "is larger than 64 KiB", follows the name of the input."""
 
 
 def format_size(size_bytes: int) -> str:
@@ -91,7 +91,7 @@ def count_values(text: bytes) -> int:
 
 
 def check_structure(structure: bytes, budget: Budget) -> int:
-    """Like `check_json`, for a result of `blank_strings`."""
+    """Return the number of values in a result of `blank_strings`. Raises `BudgetError`."""
     values = count_values(structure)
     check_limits(budget, size_bytes=len(structure), values=values)
     check_limits(budget, depth=max(accumulate(_depth_steps(structure, _NOT_BRACKETS), initial=0)))
@@ -102,7 +102,7 @@ def end_of_container(structure: bytes, start: int) -> int:
     """Return the position after the list or object that opens at `start` in a result of `blank_strings`.
 
     Raises:
-        ValueError: It is not closed.
+        ValueError: The list or object is not closed.
     """
     depth = 1
     position = start + 1
@@ -131,9 +131,9 @@ def check_yaml(content: bytes, budget: Budget, *, allow_aliases: bool) -> None:
     check_limits(budget, size_bytes=len(content))
     values = 0
     characters = 0
-    #: The anchor of each open collection, and the totals before it.
+    #: For each open list or mapping: its anchor, and the counts of values and characters at its start.
     open_collections: list[tuple[str | None, int, int]] = []
-    #: The values and characters of each complete anchor.
+    #: For each anchor whose node has ended: the numbers of values and characters in that node.
     anchors: dict[str | None, tuple[int, int]] = {}
     for event in yaml.parse(content, Loader=yaml.CSafeLoader):
         if isinstance(event, yaml.NodeEvent) and event.anchor is not None and not allow_aliases:

@@ -1,4 +1,7 @@
-"""Orders the work of competing flows, such as namespaces, so that a busy flow cannot delay the others."""
+"""Orders the work of competing flows, so that a busy flow cannot delay the others.
+
+A flow is a group of work items with a common origin, such as one namespace.
+"""
 
 from collections import deque
 from collections.abc import Hashable, Iterable
@@ -27,7 +30,7 @@ class RoundRobin(Generic[T]):
         return self._pop_from(next(iter(self._flows)))
 
     def drop_from_longest_flow(self) -> None:
-        """Discard the oldest item of the flow that has the most. The queue must not be empty."""
+        """Discard the oldest item of the flow that has the most items. The queue must not be empty."""
         self._pop_from(max(self._flows, key=lambda flow: len(self._flows[flow])))
 
     def _pop_from(self, flow: Hashable) -> T:
@@ -46,11 +49,11 @@ class FairShare(Generic[FlowT]):
     """
 
     def __init__(self) -> None:
-        #: How much more each flow has used than the flow that was chosen last. Other flows have no entry.
+        #: How much more each flow has used than the flow that was chosen last. Only positive amounts are stored.
         self._leads: dict[FlowT, float] = {}
 
     def choose(self, waiting: Iterable[FlowT]) -> FlowT:
-        """Return the flow to serve next, or the first of several equal ones. `waiting` must not be empty."""
+        """Return the flow to serve next. If there is a tie, the first flow wins. `waiting` must not be empty."""
         chosen = min(waiting, key=lambda flow: self._leads.get(flow, 0.0))
         if baseline := self._leads.get(chosen):
             self._leads = {flow: lead - baseline for flow, lead in self._leads.items() if lead > baseline}

@@ -11,8 +11,8 @@ ALL_NETWORKS: tuple[Network, ...] = (IPv4Network("0.0.0.0/0"), IPv6Network("::/0
 def is_allowed_address(address: str, networks: Iterable[Network]) -> bool:
     """Return whether an IP address is in one of the networks. Return False if it is not an IP address.
 
-    Loopback and link-local addresses lead to the operator's own pod and to cloud metadata services. They match only a
-    network that contains nothing else, such as 127.0.0.0/8.
+    Loopback and link-local addresses lead to the operator's own pod and to cloud metadata services. Only a
+    loopback or link-local network allows these addresses: 127.0.0.0/8 allows 127.0.0.1, but 0.0.0.0/0 does not.
     """
     try:
         parsed = ip_address(address)

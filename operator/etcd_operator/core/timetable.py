@@ -35,7 +35,7 @@ class Timetable:
         """Raises `InvalidScheduleError` if an argument is invalid or the expression never matches.
 
         Args:
-            path: The object that has the fields `schedule` and `timeZone`, for error messages.
+            path: The path of the object that has the fields `schedule` and `timeZone`, for error messages.
         """
         self._expression = MACROS.get(expression.lower(), expression)
         try:

@@ -1,4 +1,4 @@
-"""The source of time for controllers. The simulator replaces it."""
+"""The source of time for controllers. Tests replace it with a simulated clock."""
 
 import time
 from collections.abc import Callable

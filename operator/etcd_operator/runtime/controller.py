@@ -62,7 +62,7 @@ class Key:
 
 
 class Priority(IntEnum):
-    """How soon a reconcile runs when the operator is busy. The members are in descending order."""
+    """How soon a reconcile runs when the operator is busy. The values are listed from highest to lowest."""
 
     #: Restores the availability or fault tolerance of a running cluster.
     URGENT = 3
@@ -119,7 +119,8 @@ class Context:
     etcd: EtcdClient
     events: EventRecorder
     settings: Settings
-    #: Receives each object with its latest status, even if that is not written, and None after the object's deletion.
+    #: Updates the metrics. It receives each object with its latest computed status, even if that status is not written
+    #: to the API server. It receives None after the object's deletion.
     on_object: Callable[[Key, Manifest | None], None]
     prober: Prober = field(default_factory=Prober)
     clock: Clock = SYSTEM_CLOCK
@@ -151,7 +152,7 @@ class Memory:
     annotation_warnings: tuple[str, ...] = ()
     #: Since when every reconcile has failed with `TooLarge`.
     too_large_since: datetime | None = None
-    #: `spec.clusterRef`, which labels the metrics of an object that has become too large to read.
+    #: The last known `spec.clusterRef`. It provides the metric labels if the object becomes too large to read.
     cluster_ref: Manifest | None = None
 
 
@@ -168,9 +169,10 @@ class BaseController(ABC, Generic[MemoryT]):
 
     kind: str
     memory_type: type[MemoryT]
-    #: The conditions that become Unknown, and the phase, while an input is too large. Backups and restores have none,
-    #: because their conditions record an outcome.
+    #: The conditions that become Unknown while a reconcile needs an object or list that is too large to read. Backups
+    #: and restores have none, because their conditions record an outcome instead of the current health.
     live_conditions: tuple[str, ...] = ()
+    #: The phase that is reported together with those Unknown conditions.
     unknown_phase = "Degraded"
 
     def __init__(self, context: Context) -> None:
@@ -204,7 +206,7 @@ class BaseController(ABC, Generic[MemoryT]):
         return Result()
 
     async def release(self, memory: MemoryT) -> None:
-        """Free what is held for a deleted object outside its memory, such as connections."""
+        """Free the resources of a deleted object that are not part of its `Memory`, such as connections."""
 
     def dependents(self, key: Key) -> Iterable[Key]:
         return tuple(self._dependents.get(key, ()))
@@ -213,7 +215,7 @@ class BaseController(ABC, Generic[MemoryT]):
         memory = self._memories.get(key)
         try:
             if memory is not None and memory.too_large_since is not None:
-                # Cached objects are smaller, so only a live read shows that the problem is gone.
+                # Cached objects are smaller, so only a read from the API server shows that the problem is gone.
                 result = await self._read_and_run(key, self.sync)
                 memory.too_large_since = None
                 return result
@@ -233,13 +235,13 @@ class BaseController(ABC, Generic[MemoryT]):
         sync_cached: Callable[[MemoryT, Manifest], Awaitable[Result | None]],
         sync: Callable[[MemoryT, Manifest], Awaitable[Result]],
     ) -> Result:
-        """Reconcile from the watch cache, and from a live read if that gives no result."""
+        """Reconcile from the watch cache. If that gives no result, read the object from the API server instead."""
         return await self._run_cached(key, sync_cached) or await self._read_and_run(key, sync)
 
     async def _run_cached(
         self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result | None]]
     ) -> Result | None:
-        """Pass the cached object to `sync`. Return None if a live read is needed, as for every deletion."""
+        """Pass the cached object to `sync`. Return None if it must be read from the API server, as on deletion."""
         resource, memory = OWN_KINDS[self.kind], self._memories.get(key)
         if not self._cache.is_synced(resource, key.namespace):
             return None
@@ -254,7 +256,7 @@ class BaseController(ABC, Generic[MemoryT]):
     async def _read_and_run(self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result]]) -> Result:
         """Read the object from the API server. Pass it to `sync`, or to `finalize` if it is terminating."""
         raw = await self._kube.get(OWN_KINDS[self.kind], key.namespace, key.name)
-        # The shard's gate reads the cache, which may not show yet that the object was recreated in another shard.
+        # `ShardGate` reads the cache, which may not show yet that the object was recreated in another shard.
         if raw is None or ShardAssignment.of(raw).shard != self._shard:
             await self.forget(key)
             return Result()
@@ -265,13 +267,13 @@ class BaseController(ABC, Generic[MemoryT]):
         return result
 
     async def _remember(self, key: Key, raw: Manifest) -> MemoryT:
-        """Return the memory of the object, which is new if the object is."""
+        """Return the object's `Memory`. Create a new one if the object is new or was recreated."""
         memory = self._memories.get(key)
         if memory is None or memory.uid != raw["metadata"]["uid"]:
             await self.forget(key)
             memory = self.memory_type(key=key, uid=raw["metadata"]["uid"], status_changed_at=self._clock.monotonic())
             self._memories[key] = memory
-            self._on_object(key, raw)  # A finished object never computes its status again.
+            self._on_object(key, raw)  # Export the stored status. That of a finished object is not computed again.
         memory.terminating = bool(raw["metadata"].get("deletionTimestamp"))
         memory.cluster_ref = (raw.get("spec") or {}).get("clusterRef")
         self._report_ignored_annotations(memory, raw)
@@ -323,7 +325,7 @@ class BaseController(ABC, Generic[MemoryT]):
 
         Args:
             events: Emitted after the write. Only the first event with each type and reason is used.
-            is_due: Replaces the comparison, for a kind that ignores some changes.
+            is_due: Whether to write, for a kind that ignores some changes. None writes if the status has changed.
             is_cached: Whether `raw` is from the watch cache. The write then fails if the object has changed.
 
         Raises:
@@ -358,7 +360,7 @@ class BaseController(ABC, Generic[MemoryT]):
             self._events.emit(raw, event.type, event.reason, event.message)
 
     def _report_ignored_annotations(self, memory: MemoryT, raw: Manifest) -> None:
-        """Emit one event for each new annotation that looks like a request but has no effect."""
+        """Emit one event for each new annotation that looks like an instruction to the operator but has no effect."""
         warnings = annotation_warnings(self.kind, KubeObject(raw))
         for warning in warnings:
             if warning not in memory.annotation_warnings:
@@ -366,17 +368,18 @@ class BaseController(ABC, Generic[MemoryT]):
         memory.annotation_warnings = warnings
 
     async def report_too_large(self, key: Key, error: TooLarge) -> None:
-        """Report an oversized object or list in an event, and withdraw what the status says about health."""
+        """Report an oversized object or list in an event, and set the `live_conditions` to Unknown."""
         memory = self._memories.get(key)
         uid = memory.uid if memory else error.details.get("uid")
         metadata = {"namespace": key.namespace, "name": key.name, "uid": uid}
         message = (
             f"Cannot read the response to {error.request}: {error.message}. The operator does not reconcile this "
-            f"{self.kind}, and its status is out of date. Make the object smaller, or delete unused objects."
+            f"{self.kind}, and its status is out of date. If one object is too large, make it smaller. "
+            "If a list is too large, delete the objects in it that are no longer needed."
         )
         involved = {"apiVersion": API_VERSION, "kind": self.kind, "metadata": metadata}
         self._events.emit(involved, "Warning", INPUT_TOO_LARGE, message)
-        # Without a memory, the object may belong to another shard.
+        # An object without a `Memory` may belong to another shard, so its status must not be written.
         if memory is not None and self.live_conditions:
             try:
                 await self._mark_unknown(memory, message)
@@ -408,7 +411,7 @@ class BaseController(ABC, Generic[MemoryT]):
                 await self._kube.patch(resource, key.namespace, key.name, patch, kind="merge", subresource="status")
 
     def _report_unparsable(self, raw: Manifest, error: ValidationError) -> None:
-        """Report a field of this or a related object in an event, because a status write could erase the field."""
+        """Report an unparsable field of this or a related object. Use an event, as a status write could erase it."""
         if error.title not in OWN_KINDS:
             return  # The operator built an invalid model. The dispatcher logs this bug.
         path = ".".join(str(part) for part in error.errors()[0]["loc"])

@@ -1,7 +1,7 @@
 """Measures the CPU time of the event loop, which all reconciles share.
 
 The loop runs its ready tasks in the order of arrival. Each await of a reconcile therefore waits for all other running
-reconciles, however fairly they were started.
+reconciles, even if the work queue started them in a fair order.
 """
 
 import asyncio

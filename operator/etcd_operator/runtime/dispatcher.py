@@ -21,7 +21,7 @@ RunObserver = Callable[[str, str, float], None]
 #: Called before each reconcile with its priority (urgent, normal, background) and the seconds that it was queued.
 WaitObserver = Callable[[str, float], None]
 
-#: The longest time between two starts while the event loop is busy.
+#: While the event loop is busy, the dispatcher waits at most this long before it starts the next reconcile.
 MAX_START_DELAY_SECONDS = 0.05
 
 log = structlog.get_logger(__name__)
@@ -67,8 +67,9 @@ class Dispatcher:
     def add_all(self, kind: str, namespace: str | None, listed: Sequence[Key], *, is_periodic: bool = False) -> None:
         """Queue the listed keys, and known keys of that kind and namespace (None for all) that are no longer listed.
 
-        The latter covers deletions that the watches missed. A periodic resync skips the listed keys that their
-        controllers poll anyway. Those polls are spread over time, while a resync would reconcile all keys at once.
+        The keys that are no longer listed are deletions that the watches missed. A periodic resync skips the listed
+        keys that their controllers poll anyway. Those polls are spread over time, while a resync would reconcile all
+        keys at once.
         """
         known = {key for key in self._known if key.kind == kind and namespace in (None, key.namespace)}
         deleted_keys = known.difference(listed)
@@ -99,7 +100,7 @@ class Dispatcher:
             self._starter = self._loop.create_task(self._start_runs(), name="dispatcher", context=contextvars.Context())
 
     async def _start_runs(self) -> None:
-        """Start one run at a time, when the running ones have no use for the CPU.
+        """Start one reconcile at a time. Before the next, wait briefly until the running ones do not need the CPU.
 
         Work then waits in the queue, which is fair, instead of on the event loop, which is not. A backlog also cannot
         delay Lease renewals or make health checks time out.

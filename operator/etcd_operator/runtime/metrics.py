@@ -89,7 +89,7 @@ class Metrics:
         self._etcd_requests.labels(method, code).inc()
 
     def set_leader(self, is_leader: bool) -> None:
-        """Record a change of leadership. Only the leader exports the series of objects."""
+        """Record a change of leadership. Only the leader exports the metrics about custom resources."""
         self._leader.set(is_leader)
         self._own_shard_leader.set(is_leader)
         if not is_leader:

@@ -75,8 +75,8 @@ BACKUP_TOO_OLD = Gauge(
 )
 BINDING_CONDITION = Gauge(
     "binding_condition",
-    "1 for the current status and reason of each condition of the ApiServerBinding. A binding that is not allowed has "
-    "its own namespace and no cluster.",
+    "1 for the current status and reason of each condition of the ApiServerBinding. If the EtcdCluster does not "
+    "allow the binding's namespace, etcd_namespace is the binding's namespace and etcd_cluster is empty.",
     (*CLUSTER_LABELS, "binding_namespace", "binding", *_CONDITION_LABELS),
 )
 MIGRATION_CONDITION = Gauge(
@@ -86,7 +86,8 @@ MIGRATION_CONDITION = Gauge(
 )
 MIGRATION_DOWNTIME_START = Gauge(
     "migration_downtime_start_timestamp_seconds",
-    "Unix time when the cutover began to fence the source. Absent after the fence is lifted or the target has opened.",
+    "Unix time when the migration began to block writes to the source. Absent once the source or the target accepts "
+    "writes.",
     (*CLUSTER_LABELS, "migration"),
 )
 GAUGES = (
@@ -158,7 +159,7 @@ def _object_samples(key: Key, manifest: Manifest) -> Iterator[Sample]:
         case "EtcdMigration":
             yield from _migration_samples((key.namespace, manifest["spec"]["clusterRef"]["name"], key.name), status)
         case "ApiServerBinding":
-            # A binding that is not allowed must not add series or alerts to the cluster that it names.
+            # A binding from a namespace that the cluster does not allow must not add series or alerts to the cluster.
             is_refused = _find_condition(status, "Ready").get("reason") == BindingReason.NAMESPACE_NOT_ALLOWED
             cluster = (key.namespace, "") if is_refused else cluster_of_binding(manifest)
             labels = (*cluster, key.namespace, key.name)

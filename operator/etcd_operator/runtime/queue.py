@@ -1,6 +1,7 @@
 """Work queue with deduplication, backoff, priorities and fairness between namespaces.
 
-The queue only schedules. The dispatcher takes each run with `pop` and reports its result with `finish`.
+A key identifies an object, and a run is one reconcile of a key. The queue only schedules. The dispatcher takes each run
+with `pop` and reports its result with `finish`.
 
 - A key never runs concurrently with itself. An event during a run causes one more run afterward.
 - A failed key backs off exponentially from 0.2 s to 60 s, with jitter. An event shortens the delay to at most one
@@ -8,9 +9,10 @@ The queue only schedules. The dispatcher takes each run with `pop` and reports i
 - The priorities share the CPU time by weight. A strict order would let a tenant starve the others with clusters that
   always need healing.
 - Within a priority, the namespace that has used the least CPU time goes first.
-- A namespace gets at most three quarters of the workers. Keys whose last run was slow share at most half of them.
-- A namespace gets at most half of the slow workers. A quarter of both slow limits is reserved for urgent work, because
-  every healing step of a cluster with an unresponsive member is slow.
+- A namespace gets at most three quarters of the workers.
+- A key is slow if its last run took longer than `SLOW_RUN_SECONDS`. All slow keys together get at most half of the
+  workers, and the slow keys of one namespace get at most a quarter. A quarter of each of these two limits is reserved
+  for urgent runs, because every reconcile that heals a cluster with an unresponsive member is slow.
 """
 
 import asyncio
@@ -31,7 +33,7 @@ MAX_BACKOFF_WITH_EVENT_SECONDS = 1.0
 SLOW_RUN_SECONDS = 2.0
 #: The relative shares of CPU time while several priorities have waiting keys.
 PRIORITY_WEIGHTS = {Priority.URGENT: 4, Priority.NORMAL: 2, Priority.BACKGROUND: 1}
-#: Charged when a run starts, so that namespaces take turns before the cost of their runs is known.
+#: CPU time that is charged when a run starts. It makes namespaces alternate before the cost of their runs is known.
 START_COST_SECONDS = 0.001
 
 
@@ -54,7 +56,7 @@ class Run:
 
 
 class _Lane(NamedTuple):
-    """The keys that wait in order of arrival. Slow keys wait separately, so that they cannot hold up the others."""
+    """Identifies a first-in, first-out queue. Slow keys have their own, so that they cannot hold up the other keys."""
 
     namespace: str
     slow: bool
@@ -66,8 +68,9 @@ class _Entry:
 
     #: Whether an event is waiting to be handled.
     changed: bool = False
-    #: The priority of the next run, and the one to which an event raises it.
+    #: The priority of the next run.
     priority: Priority = Priority.BACKGROUND
+    #: A watch event raises `priority` to this value.
     event_priority: Priority = Priority.NORMAL
     queued_at: float | None = None
     run: Run | None = None
@@ -111,7 +114,8 @@ class WorkQueue:
         """Mark a key as changed and queue it. After a failure, wait up to one second first.
 
         Args:
-            resync: There was no event, so the key keeps its priority. A new key is background work.
+            resync: A resync adds the key instead of a watch event. The key keeps its priority, or gets BACKGROUND if it
+                has none.
         """
         if self._closed:
             return

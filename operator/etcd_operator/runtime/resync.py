@@ -1,7 +1,8 @@
 """Periodically queues all of the operator's custom resources, so that a missed event only causes a delay.
 
-A resync runs at startup, every ten minutes by default, and shortly after a watch lists its objects, because a list
-causes no events. The names come from the watch cache, which sends a request only for a kind whose watch does not work.
+A resync runs at startup and every ten minutes by default. It also runs shortly after a watch lists its objects, because
+the listed objects cause no watch events. The object names come from the watch cache, which asks the API server only
+about a kind whose watch does not work.
 """
 
 import asyncio
@@ -21,7 +22,8 @@ from etcd_operator.runtime.dispatcher import Dispatcher
 #: Resync requests are debounced, because several watches usually list at about the same time.
 DEBOUNCE_SECONDS = 0.5
 MAX_DEBOUNCE_SECONDS = 5.0
-#: How long a resync waits for running lists. Until a list ends, every reconcile reads its kind from the API server.
+#: How long a resync waits for the watches to finish listing. Until a kind is listed, the cache cannot serve it, so
+#: every reconcile would read that kind from the API server.
 LIST_WAIT_SECONDS = 60.0
 #: Initial and maximum delay before a failed list is retried.
 RETRY_BACKOFF_SECONDS = (0.5, 30.0)
@@ -102,5 +104,8 @@ def _log_failures(failed: Mapping[ListScope, KubeError]) -> None:
         first = next(iter(errors.values()))
         extra = {}
         if namespace and isinstance(first, Forbidden):
-            extra["hint"] = f"Add {namespace} to the chart's watchNamespaces value, or remove it from WATCH_NAMESPACES."
+            extra["hint"] = (
+                "The operator lacks RBAC permissions in this namespace. "
+                f"Add {namespace} to the chart's watchNamespaces value, or remove it from WATCH_NAMESPACES."
+            )
         log.warning("resync.failed", namespace=namespace or "all", kinds=[*errors], error=str(first), **extra)

@@ -56,11 +56,12 @@ class Settings(BaseSettings):
     #: Comma-separated namespaces whose pods may read the metrics of all members and proxies. See also
     #: `spec.access.metricsFrom`.
     metrics_namespaces: Annotated[tuple[DnsLabel, ...], NoDecode, BeforeValidator(_split_names)] = ()
-    #: Comma-separated CIDRs in which the operator may read the previous etcd of a hosted API server, in addition to the
-    #: pods of the binding's namespace. Anyone who can create an ApiServerBinding can make it connect to them.
+    #: Comma-separated CIDRs in which the operator may connect to the etcd that a hosted API server used before its
+    #: ApiServerBinding. Pods in the binding's namespace are always allowed. Anyone who can create an ApiServerBinding
+    #: can make the operator connect to these networks.
     etcd_networks: Annotated[tuple[Network, ...], NoDecode, BeforeValidator(_split_names)] = ()
-    #: Comma-separated CIDRs in which the server of an ApiServerBinding's kubeconfig may be. Empty means all. Loopback
-    #: and link-local addresses are allowed only by a CIDR that contains no other addresses.
+    #: Comma-separated CIDRs of the API servers that the kubeconfig of an ApiServerBinding may point to. Empty means
+    #: all. A loopback or link-local address is allowed only by a loopback or link-local CIDR, such as 127.0.0.0/8.
     kubeconfig_networks: Annotated[tuple[Network, ...], NoDecode, BeforeValidator(_split_names)] = ()
     #: Maximum number of concurrent reconciles.
     workers: int = Field(default=32, ge=1, le=1000)
@@ -70,7 +71,7 @@ class Settings(BaseSettings):
     kube_api_burst: int = Field(default=200, ge=1, le=100_000)
     #: Time after which a reconcile is canceled and counts as failed.
     reconcile_timeout_seconds: float = Field(default=60, ge=5, le=3600)
-    #: Interval between resyncs of the objects that the operator does not poll.
+    #: Interval at which the operator reconciles every object that it does not already poll, in case it missed an event.
     resync_seconds: float = Field(default=600, ge=10, le=86400)
     #: When clusters restart after an operator upgrade that changes their pods: `Automatic`, or `Manual` to wait for
     #: the approval of each cluster.

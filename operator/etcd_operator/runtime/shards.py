@@ -1,12 +1,18 @@
 """Lets a shard reconcile only the objects that it holds, and moves objects between shards.
 
-`core.kube.shards` explains the assignment. An object changes its shard in one of two ways:
+A shard is an operator Deployment with its own leader election Lease. An object's `status.shard`, called the assignment,
+names the shard that holds the object (see `core.kube.shards`). The dependents of an EtcdCluster are the backups,
+schedules, restores, migrations and bindings that refer to it. They move to the shard of their cluster.
 
-- The holder releases it between two reconciles, and the next shard acquires it.
-- The holder has no leader. The next shard marks the assignment as revoked, reads the holder's Lease again, and then
-  acquires the object. A new leader of the holder acquires that Lease before it reads any object. Either it sees the
-  revocation, or the next shard sees the Lease change and waits. A former leader cannot write
-  (`LeaderElector.may_write`).
+An object moves from an old shard to a new shard in one of two ways:
+
+- The old shard releases the object between two reconciles, and the new shard acquires it.
+- If the old shard has no leader, the new shard marks the assignment as revoked, reads the old shard's Lease again, and
+  then acquires the object.
+
+The second way is safe even if the old shard elects a leader meanwhile, because a leader acquires the Lease before it
+reads any object. Either that leader sees the revocation, or the new shard sees the changed Lease and waits. A former
+leader cannot write (`LeaderElector.may_write`).
 """
 
 from collections import Counter
@@ -37,8 +43,9 @@ log = structlog.get_logger(__name__)
 
 #: Interval between reads of another shard's Lease. It is read only while an object waits for that shard.
 LEASE_POLL_SECONDS = 1.0
-#: A shard has no leader after its Lease is unchanged for this many lease durations. One is not enough, because nobody
-#: takes over that Lease: a renewal that is sent at the last moment can still succeed and extend the leader's writes.
+#: A shard has no leader after its Lease is unchanged for this many lease durations. One duration is not enough, because
+#: the new shard does not acquire that Lease. A renewal that is sent at the last moment can therefore still succeed,
+#: which lets the old leader write for longer.
 TAKEOVER_LEASE_DURATIONS = 2
 #: An older observation is discarded, because the Lease may have been created and deleted since.
 MAX_OBSERVATION_AGE_SECONDS = 120.0
@@ -75,7 +82,7 @@ class ShardLeases:
         return await self.has_leader(shard)
 
     async def has_leader(self, shard: str) -> bool:
-        """Read the shard's Lease. Return False if no process that held it so far can write. Raises `KubeError`."""
+        """Read the shard's Lease. Return False if none of its past or present holders can write. Raises `KubeError`."""
         sent_at = self._clock()
         lease = await self._kube.get(LEASES, self._settings.lease_namespace, self._settings.lease_name_of(shard))
         self._observations = {
@@ -109,14 +116,16 @@ class ShardGate:
         self._shards = context.settings.shards
         self._namespaces = context.settings.watch_namespaces
         self._leases = ShardLeases(context.kube, context.settings, context.clock.monotonic)
-        #: The EtcdClusters that this shard held when it last read them. It loses one only by releasing it.
+        #: The EtcdClusters that this shard held when it last read them. While this process is the leader, the shard
+        #: loses a cluster only by releasing it.
         self._held_clusters: set[Key] = set()
-        #: For each EtcdCluster, its backups, schedules, restores and bindings, and what each last saw of it.
+        #: For each EtcdCluster, its dependents, and the cluster's sharding at the last reconcile of each dependent.
         self._dependents: dict[Key, dict[Key, ClusterSharding | None]] = {}
         self._cluster_of: dict[Key, Key] = {}
         #: The number of running reconciles of each EtcdCluster's dependents.
         self._running: Counter[Key] = Counter()
-        #: The resourceVersion at which a release was sent. Up to that version, the assignment is shown but may be gone.
+        #: The resourceVersion of each object when this shard sent the request to release it. A cached copy up to that
+        #: version still names this shard, although the release may have taken effect.
         self._released_at: dict[Key, int] = {}
 
     def outdated_dependents(self, cluster: Key, kind: str) -> list[Key]:
@@ -156,7 +165,7 @@ class ShardGate:
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
 
     async def _find_target(self, key: Key, raw: Manifest) -> str | None:
-        """Return the shard that should manage the object. Link a dependent to its cluster, so that it follows it."""
+        """Return the shard that should manage the object. For a dependent, also record which cluster it has."""
         if key.kind == ETCDCLUSTERS.kind:
             return select_shard(raw, self._shards)
         cluster = Key(ETCDCLUSTERS.kind, *referenced_cluster(raw))
@@ -192,7 +201,7 @@ class ShardGate:
             return await controller.reconcile(key, changed=changed)
         cluster = self._cluster_of[key]
         sharding = self._dependents[cluster][key]
-        # A binding that is not allowed to use the cluster must not delay its move.
+        # A binding that is not allowed to use the cluster must not delay the cluster's move to another shard.
         if sharding is None or key.namespace not in sharding.allowed_namespaces:
             return await controller.reconcile(key, changed=changed)
         self._running[cluster] += 1
@@ -231,7 +240,8 @@ class ShardGate:
             return Result(requeue_after=LEASE_POLL_SECONDS, priority=Priority.BACKGROUND)
         if assignment.state != "Revoked":
             raw = await self._write_assignment(key, raw, ShardAssignment(assignment.shard, "Revoked"))
-        # This read must follow the revocation. A leader that started before it may still be acting on the object.
+        # This read must follow the revocation. A leader that was elected before the revocation may still be acting on
+        # the object.
         if await self._leases.has_leader(assignment.shard):
             return Result(requeue_after=LEASE_POLL_SECONDS)
         await self._write_assignment(key, raw, ShardAssignment(self._shard))
@@ -242,7 +252,7 @@ class ShardGate:
     async def _write_assignment(self, key: Key, raw: Manifest, assignment: ShardAssignment) -> Manifest:
         """Replace the assignment. Raises `Conflict` if the object has changed since `raw`.
 
-        A merge patch keeps the field apart from those that the controllers write with server-side apply.
+        A merge patch gives the field its own owner, so that the controllers' server-side apply does not remove it.
         """
         version = raw["metadata"]["resourceVersion"]
         patch = {"metadata": {"resourceVersion": version}, "status": {"shard": assignment.as_json()}}

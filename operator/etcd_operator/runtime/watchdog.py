@@ -1,6 +1,7 @@
 """Detects when the operator should restart because the API server does not respond.
 
-The API server may be healthy. Its address and CA are read at startup and may have changed since.
+A restart can help, because the operator reads the API server's address and CA only at startup. The API server may be
+healthy, but have a new address or CA.
 """
 
 from collections.abc import Callable

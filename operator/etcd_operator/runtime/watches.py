@@ -42,7 +42,7 @@ from etcd_operator.runtime.controller import Key
 #: Events for these resources are mapped to a custom resource through the object's labels and annotations.
 OWNED_RESOURCES = (*CLUSTER_KINDS.values(), JOBS)
 
-#: Objects per page of a list. A larger page than `MAX_PAGE_BYTES` is not parsed, but requested with fewer objects.
+#: Objects per page of a list. A page that exceeds `MAX_PAGE_BYTES` is requested again with fewer objects.
 PAGE_SIZE, MAX_PAGE_BYTES = 250, 4 * 1024**2
 #: Interval between attempts to load credentials.
 LOGIN_INTERVAL_SECONDS = 2.0
@@ -326,7 +326,7 @@ class Watcher:
             response = await handler(request)
             if not response.ok:
                 return response
-            # The API server limits the size of a single object.
+            # A page with one object needs no limit here, because the API server limits the size of an object.
             with contextlib.suppress(BudgetError):
                 content = await read_body(response, MAX_PAGE_BYTES if page_size > 1 else sys.maxsize)
                 break
@@ -356,9 +356,9 @@ class _Response(aiohttp.ClientResponse):
 
 
 class _CheckedEvents:
-    """The body of a watch, with every event within its budget. Kopf parses each line that it gets.
+    """Wraps the body of a watch response, and applies the size limits of `check_event` before Kopf parses an event.
 
-    One deeply nested object would otherwise end the watch of its kind for all namespaces.
+    Without the limits, one deeply nested object would end the watch of its kind for all namespaces.
     """
 
     def __init__(self, content: aiohttp.StreamReader) -> None:

@@ -1,6 +1,6 @@
 """Runs the user's kubectl.
 
-Every request goes through kubectl, so KUBECONFIG lists, credential plugins and proxies work exactly as they do there.
+Every request goes through kubectl, so KUBECONFIG lists, credential plugins and proxies work as they do in kubectl.
 The plugin never handles Kubernetes credentials.
 """
 
@@ -22,7 +22,8 @@ from kubectl_etcd.model.arguments import format_flags
 #: Log lines of kubectl and etcdctl, and other lines that do not describe the failure.
 _NOISE = re.compile(r'[IWEF]\d{4} |\{"level"|Warning: |command terminated with exit code')
 
-#: After the last block of `stream`, buffers on the way can still hold several megabytes.
+#: `stream` waits this many times longer for kubectl to exit than for one block. After the last block is written,
+#: several megabytes can still be buffered between kubectl and the pod.
 _DRAIN_TIMEOUT_FACTOR = 10
 
 
@@ -82,7 +83,8 @@ class Kubectl:
 
     def run(self, *arguments: str, stdin: str | None = None) -> str:
         """Return the standard output of kubectl."""
-        # kubectl's own --request-timeout applies to each of its retries, and disables the in-cluster configuration.
+        # The timeout is not passed to kubectl as --request-timeout. That flag applies to each retry separately, and it
+        # disables kubectl's in-cluster configuration.
         try:
             result = subprocess.run(
                 self.command(*arguments),
@@ -136,7 +138,7 @@ class Kubectl:
             return output.read(), KubectlError(errors.read())
 
     def manifest(self, *arguments: str, body: Manifest | None = None) -> Manifest:
-        """Return the object that a command prints, or {} if it prints nothing. `body` is its standard input."""
+        """Run kubectl with `body` as its standard input, and return the object that it prints, or {} if none."""
         output = self.run(*arguments, "--output=json", stdin=json.dumps(body) if body else None)
         return dict(json.loads(output or "{}"))
 

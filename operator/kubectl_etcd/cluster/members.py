@@ -41,8 +41,8 @@ def member_reports(kubectl: Kubectl, cluster: EtcdCluster, member: str | None = 
                     reports[pod.name] = asyncio.run(_status(endpoint))
             except CommandError as error:
                 errors.append(str(error))
-        # With a quorum, there is no need to wait for a member on a failed node. Without one, any member can have the
-        # newest data. Readiness alone does not prove a quorum, because it lags.
+        # If the cluster has a quorum, skip the unready pods: they may be on a failed node and time out. Without a
+        # quorum, any member can have the newest data. Pod readiness lags, so a member must also report a leader.
         if cluster.status.quorum_lost is None and any(report.leader_id for report in reports.values()):
             break
     if not reports:

@@ -79,12 +79,12 @@ def member_pods(kubectl: Kubectl, cluster: str) -> list[Pod]:
 
 
 def client_identity(kubectl: Kubectl, cluster: EtcdCluster, secret: str | None = None) -> TLSIdentity | None:
-    """Read a client Secret, by default that of etcd's root user. Return None if client TLS is disabled."""
+    """Read the certificates in a client Secret, by default the etcd root user's. Return None without client TLS."""
     if not has_client_tls(cluster):
         return None
     name = secret or names_of(cluster).client_access
     data = Secret(kubectl.manifest("get", f"secret/{name}")).data
-    # CA and server Secrets have no endpoints. Their keys must not be exported by mistake.
+    # Only client Secrets contain `endpoints`. Requiring it prevents the export of a CA's or a server's private key.
     if missing := [key for key in ("ca.crt", "tls.crt", "tls.key", "endpoints") if not data.get(key)]:
         raise CommandError(f"Secret {name} is not a client Secret. These keys are missing: {', '.join(missing)}.")
     return TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"])

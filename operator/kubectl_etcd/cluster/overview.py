@@ -1,4 +1,7 @@
-"""Reads the objects for `status`. Only the EtcdCluster is required, and no Secret is read."""
+"""Reads the objects that `kubectl etcd status` shows.
+
+Only the EtcdCluster must be readable. Other failed reads are recorded in `Overview.unreadable`. No Secret is read.
+"""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -49,7 +52,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
 
 
 def list_overviews(kubectl: Kubectl, *, all_namespaces: bool) -> list[Overview]:
-    """Return the clusters with the operator's health, but without their related objects."""
+    """Return an overview of each cluster, with the operator's Deployments but no pods, backups or other objects."""
     clusters = objects.list_all(kubectl, EtcdCluster, all_namespaces=all_namespaces)
     unreadable: dict[str, str] = {}
     operators = _optional("operator health", lambda: _operators(kubectl), unreadable)

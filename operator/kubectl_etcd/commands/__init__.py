@@ -1,1 +1,1 @@
-"""The commands. Each one reads through `cluster`, decides with `model`, and prints the result."""
+"""Implements the commands. They access Kubernetes with the `cluster` package and decide with the `model` package."""

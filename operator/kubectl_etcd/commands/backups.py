@@ -39,7 +39,8 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
     else:
         manifests = kubectl.items(objects.resource_name(EtcdBackup), all_namespaces=all_namespaces)
     if name and not manifests:
-        objects.get_manifest(kubectl, EtcdCluster, name)  # A misspelled name must not look like a lack of backups.
+        # Fail if the cluster does not exist, so that a misspelled name is not reported as having no backups.
+        objects.get_manifest(kubectl, EtcdCluster, name)
     manifests.sort(key=lambda raw: taken_at(objects.parse(EtcdBackup, raw)))
     if output:
         print(terminal.serialize({"apiVersion": "v1", "kind": "List", "items": manifests}, output))
@@ -64,7 +65,7 @@ def create_backup(
     identity_secret: str | None,
 ) -> None:
     cluster = objects.get(kubectl, EtcdCluster, name)
-    if is_hibernated(cluster):  # A paused cluster can be backed up.
+    if is_hibernated(cluster):  # Reject only a hibernated cluster. A paused cluster can be backed up.
         changes.check_active(kubectl, cluster)
     inherited = None
     if file:
@@ -98,7 +99,7 @@ def _read_store(file: Path) -> Manifest:
         raise CommandError(f"{file} is not valid YAML: {error}") from None
     if not isinstance(store, dict):
         raise CommandError(f"{file} must contain one of the keys s3, gcs, azure and volume.")
-    # YAML reads a value such as 2026-01-01 as a date.
+    # YAML reads a value such as 2026-01-01 as a date. The round trip through JSON turns it back into a string.
     return dict(json.loads(json.dumps(store, default=str)))
 
 
@@ -138,7 +139,10 @@ def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
 
 
 def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
-    """Raise `CommandError` during a restore, so that repeating a command after a timeout queues no second one."""
+    """Raise `CommandError` if the cluster has an unfinished EtcdRestore.
+
+    Otherwise, a user who repeats the command after a timeout would queue a second restore.
+    """
     for other in objects.list_for(kubectl, EtcdRestore, name):
         if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
             advice = "It is part of a migration." if other.spec.for_migration else "Wait for it, or delete it first."

@@ -1,4 +1,4 @@
-"""The steps that all changing commands share: confirm, submit and wait."""
+"""The steps shared by all commands that change an object: ask for confirmation, submit the change, and wait."""
 
 import json
 import time
@@ -21,14 +21,17 @@ _USER_METADATA = ("name", "namespace", "labels", "annotations")
 
 
 def get_active_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
-    """Read a cluster, and apply `check_active` to it."""
+    """Read a cluster. Raises `CommandError` if it is paused or hibernated."""
     cluster = objects.get(kubectl, EtcdCluster, name)
     check_active(kubectl, cluster)
     return cluster
 
 
 def check_active(kubectl: Kubectl, cluster: EtcdCluster) -> None:
-    """Raise `CommandError` if the cluster is paused or hibernated, as a request would run at an unexpected time."""
+    """Raise `CommandError` if the cluster is paused or hibernated.
+
+    A request for such a cluster would stay pending, and would run unexpectedly when someone resumes the cluster.
+    """
     if cluster.spec.paused or is_hibernated(cluster):
         name, scope = cluster.metadata.name, kubectl.scope(cluster.metadata.namespace)
         state = "paused" if cluster.spec.paused else "hibernated"
@@ -45,11 +48,11 @@ def describe(kubectl: Kubectl, subject: Resource, consequences: Sequence[str]) -
 
 
 def confirm(kubectl: Kubectl, cluster: EtcdCluster, consequences: Sequence[str], options: ChangeOptions) -> None:
-    """Show the target and the consequences. Raises `CommandError` unless the user agrees."""
+    """Show the cluster's name and the consequences. Raises `CommandError` unless the user agrees."""
     describe(kubectl, cluster, consequences)
     if not options.yes and not options.dry_run:
         terminal.confirm(cluster.metadata.name)
-        # kubectl reads the kubeconfig for each request, and another terminal can change it while the prompt is open.
+        # kubectl rereads the kubeconfig for each request, so the current context may have changed during the prompt.
         if get_active_cluster(kubectl, cluster.metadata.name).metadata.uid != cluster.metadata.uid:
             raise CommandError(
                 "Nothing was changed, because the name now refers to another EtcdCluster. "
@@ -131,8 +134,9 @@ def wait(
     *,
     after_timeout: str = "The request remains active.",
 ) -> Manifest:
-    """Print each change of progress and return the final object. `check` sees only statuses of the current spec.
+    """Poll the object until `check` reports the end, print each change of progress, and return the final object.
 
+    `check` is called only if status.observedGeneration matches metadata.generation.
     Raises `CommandError` if the operation fails, the object is deleted, or the time is up.
     """
     name = written["metadata"]["name"]

@@ -1,7 +1,8 @@
 """`kubectl etcd ctl`.
 
-etcdctl normally runs in a member's container, which works even if no pod can be created. The certificate there has no
-permissions once etcd authentication is enabled. In that case, a temporary pod mounts the root user's certificate.
+etcdctl normally runs in a member's container, which works even if no pod can be created. That container has only the
+server certificate, which has no permissions once etcd authentication is enabled. In that case, etcdctl runs in a
+temporary pod that mounts the root user's certificate.
 """
 
 import secrets
@@ -22,7 +23,7 @@ from kubectl_etcd.commands.temporary import create_temporary
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.members import CONTAINER, candidate_pods, client_pod, etcdctl_command, has_client_tls
 
-#: A serializable read needs no quorum, unlike `auth status`.
+#: Tests whether a member responds and accepts the certificate. Unlike `auth status`, this read needs no quorum.
 _PROBE = ("get", "health", "--consistency=s", "--keys-only", "--command-timeout=3s")
 _POD_START_TIMEOUT_SECONDS = 90
 _POD_POLL_SECONDS = 0.5

@@ -1,4 +1,4 @@
-"""`kubectl etcd export`."""
+"""`kubectl etcd export`, which writes the certificates and configuration for a client to local files."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -52,15 +52,15 @@ def export_access(
         if certificate.name == secret:
             expiry = moment(certificate.not_after, datetime.now(UTC))
             terminal.note(f"Warning: The exported certificate expires at {expiry}, and this copy is not renewed.")
-            terminal.note("Export it again before then, or let an ApiServerBinding renew it.")
+            terminal.note("Export it again before then. For an API server, an ApiServerBinding can renew it instead.")
 
 
 def _warn_about_migrations(kubectl: Kubectl, cluster: str) -> None:
-    """Warn that the target of a migration must stay empty. The export does not require permission to list them."""
+    """Warn if the cluster must stay empty for a migration. Do nothing if the migrations cannot be listed."""
     with suppress(CommandError):
         for migration in objects.list_for(kubectl, EtcdMigration, cluster):
             if migration.status.opened_at is None:
                 terminal.note(
-                    f"Warning: EtcdMigration {migration.metadata.name} has not opened this cluster yet. "
+                    f"Warning: EtcdMigration {migration.metadata.name} has not finished moving data to this cluster. "
                     "Clients that connect before then see no data, and their writes block the migration."
                 )

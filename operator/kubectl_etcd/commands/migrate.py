@@ -1,4 +1,7 @@
-"""`kubectl etcd migrate`."""
+"""`kubectl etcd migrate`, which moves a running etcd into an EtcdCluster.
+
+`kubectl_etcd.model.migrations` defines the terms source, target, cutover and fence.
+"""
 
 import json
 from dataclasses import replace
@@ -35,7 +38,7 @@ def start_migration(
     objects.get(kubectl, EtcdCluster, target)
     _check_name_is_free(kubectl, name)
     manifest = migrations.migration_manifest(name, target, source, fence_timeout)
-    # A rejected request must leave no Secrets behind.
+    # Validate the EtcdMigration with a dry run first, so that a rejected request leaves no Secrets behind.
     result = changes.create(kubectl, manifest, dry_run=True)
     _store_secrets(kubectl, name, _build_secrets(kubectl, name, source), dry_run=options.dry_run)
     if not options.dry_run:
@@ -47,7 +50,10 @@ def start_migration(
 
 
 def _check_name_is_free(kubectl: Kubectl, name: str) -> None:
-    """Raise `CommandError` if an object with this name may use the Secrets that `start` replaces."""
+    """Raise `CommandError` if an EtcdMigration or an ApiServerBinding has this name.
+
+    That object may still use the Secrets that `migrate start` would overwrite.
+    """
     if kubectl.items(f"{objects.resource_name(EtcdMigration)}/{name}"):
         raise CommandError(
             f"EtcdMigration {name} already exists. Use kubectl etcd migrate status to see it. "
@@ -97,7 +103,7 @@ def _read_kubeconfig(kubectl: Kubectl, file: Path) -> bytes:
 
 
 def _store_secrets(kubectl: Kubectl, migration: str, secrets: list[Manifest], *, dry_run: bool) -> None:
-    """Create the Secrets. Replace only those that an earlier `start` of the same name has created."""
+    """Create the Secrets. Replace an existing Secret only if `migrate start` created it for this migration name."""
     names = [secret["metadata"]["name"] for secret in secrets]
     existing = KubeObject.by_name(kubectl.items("secrets", *names) if names else [])
     for name, live in existing.items():
@@ -122,7 +128,7 @@ def _render(kubectl: Kubectl, migration: EtcdMigration) -> str:
 
 
 def _report(kubectl: Kubectl, migration: EtcdMigration | None, options: ChangeOptions) -> None:
-    """Print the migration at the end of a wait, unless another format was requested."""
+    """Print the migration's status after --wait, unless the user passed --output."""
     if migration and not options.output:
         print(f"\n{_render(kubectl, migration)}", flush=True)
 
@@ -141,7 +147,10 @@ def cut_over(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
             f"Ctrl-C does not cancel the cutover. To cancel it, run: kubectl etcd migrate cancel {name} {scope}"
         )
         if not options.wait:
-            terminal.note(f"To see the command that lifts the fence, run: kubectl etcd migrate status {name} {scope}")
+            terminal.note(
+                "To see the command that lets the source accept writes again if the operator is unavailable, run: "
+                f"kubectl etcd migrate status {name} {scope}"
+            )
     check = _CutoverObserver(migration).check
     _report(kubectl, changes.finish(kubectl, EtcdMigration, manifest, options, verb=verb, check=check), options)
 
@@ -166,13 +175,13 @@ def _prepare_cutover(kubectl: Kubectl, manifest: Manifest, options: ChangeOption
         raise CommandError(f"Nothing was changed, because EtcdMigration {name} was edited. Run the command again.")
     if options.dry_run or latest.status.cutover_allowed:
         return latest
-    # The operator acts only on a change from false to true, and only after it has seen false.
+    # The operator starts a cutover only if it has seen spec.cutover set to false before it becomes true.
     reset = changes.patch(kubectl, latest, {"spec": {"cutover": False}})
     return objects.parse(EtcdMigration, wait(reset, migrations.reset_progress))
 
 
 class _CutoverObserver:
-    """Prints the command that lifts the fence as soon as there is one, and says when it becomes unsafe."""
+    """Prints the etcdctl command that lifts the source's fence, and warns when running it is no longer safe."""
 
     def __init__(self, before: EtcdMigration) -> None:
         self._before = before
@@ -184,7 +193,9 @@ class _CutoverObserver:
             terminal.note(f"# {LIFT_FENCE_PURPOSE}.\n{command}")
             self._printed = command
         if self._printed and migration.status.phase in COMMITTED_PHASES:
-            terminal.note("# Do not lift the source's fence any more. Both clusters would accept writes.")
+            terminal.note(
+                "# Do not lift the source's fence with the command above any more. Both clusters would accept writes."
+            )
             self._printed = None
         return migrations.cutover_progress(self._before, migration)
 
@@ -205,7 +216,7 @@ def retire_stacked_etcd(kubectl: Kubectl, name: str, options: ChangeOptions) -> 
     if binding is None or binding.spec.target.kubeadm is None:
         raise CommandError(
             f"Namespace {kubectl.current_namespace()} has no ApiServerBinding {name} for a kubeadm cluster. "
-            "Only a migration with --kubeadm-kubeconfig creates one. Stop any other source yourself."
+            "Only a migration with --kubeadm-kubeconfig creates one. Otherwise, stop the old etcd yourself."
         )
     is_requested = binding.spec.stacked_etcd == "Retire"
     if binding.spec.migration:

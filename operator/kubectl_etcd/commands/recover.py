@@ -1,4 +1,4 @@
-"""`kubectl etcd recover`."""
+"""`kubectl etcd recover`, which restarts a cluster from one member's data after a permanent loss of quorum."""
 
 from functools import partial
 
@@ -41,11 +41,12 @@ def recover_quorum(
     changes.confirm(kubectl, cluster, effects, options)
 
     if loss.ignored_force_from == source and not options.dry_run:
-        # The operator ignores a value that predates the loss until it has seen the field unset.
+        # The operator ignores a spec.recovery.forceFrom that was already set when the quorum was lost. To request the
+        # same member again, clear the field and wait until the operator has seen that.
         cleared = changes.patch(kubectl, cluster, _request(None))
         removed = Progress("The request from an earlier quorum loss was removed.", done=True)
         changes.wait(kubectl, EtcdCluster, cleared, lambda _: removed, options.timeout_seconds)
-    # The confirmation applies only to the loss that the user has seen.
+    # The confirmation applies only to the quorum loss that was shown to the user.
     if _open_loss(changes.get_active_cluster(kubectl, name)).since != loss.since:
         raise CommandError("The quorum returned and was lost again. Check the status, then run the command again.")
 
@@ -55,7 +56,7 @@ def recover_quorum(
     try:
         changes.finish(kubectl, EtcdCluster, result, options, verb="recovery requested", check=check)
     except OperationError as error:
-        # A rejected request would start by itself as soon as the cause of the rejection disappears.
+        # Remove the request. Otherwise, the recovery would start unattended once the cause of the rejection is gone.
         changes.patch(kubectl, cluster, _request(None))
         advice = "To set acceptDataLoss, pass --accept-data-loss." if "acceptDataLoss" in str(error) else ""
         raise CommandError(sentences(str(error), "The request was removed.", advice)) from None

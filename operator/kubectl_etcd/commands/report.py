@@ -1,4 +1,7 @@
-"""`kubectl etcd report`. It works with raw objects, so that it also covers an EtcdCluster that cannot be parsed."""
+"""`kubectl etcd report`, which collects objects, events and logs in a support archive.
+
+The objects are not parsed into API models, so that the command also works for an EtcdCluster that cannot be parsed.
+"""
 
 import io
 import tarfile
@@ -36,7 +39,7 @@ _OWNED_RESOURCES = (
     "poddisruptionbudgets.policy",
     "networkpolicies.networking.k8s.io",
 )
-#: The logs of a user's sidecars can contain anything.
+#: The containers whose logs are collected. A user's sidecars are left out, because their logs can contain anything.
 _OWN_CONTAINERS = ("etcd", "haproxy", "operator")
 
 
@@ -141,7 +144,7 @@ def _add_pods(archive: _Archive, cluster: str, operator_namespace: str | None) -
 
 
 def _add_migrations(archive: _Archive, cluster: str) -> list[Pod]:
-    """Add the migrations into the cluster with their claims, and return their pods."""
+    """Add the EtcdMigrations that copy data into the cluster, with their claims and pods. Return the pods."""
     kubectl = archive.kubectl
     pods = []
     for migration in archive.add_objects(
@@ -163,7 +166,7 @@ def _nodes(kubectl: Kubectl, pods: Sequence[Pod]) -> list[Manifest]:
 
 
 def _events(kubectl: Kubectl, cluster: str, object_names: Collection[str]) -> list[Manifest]:
-    """Return the events of the collected objects. The name prefix also finds those of deleted pods."""
+    """Return the events of the collected objects and of any object named `<cluster>-*`, such as a deleted pod."""
     events = []
     for event in kubectl.items("events", "--sort-by=.metadata.creationTimestamp"):
         subject = event["involvedObject"].get("name", "")

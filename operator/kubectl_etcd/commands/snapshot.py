@@ -31,7 +31,8 @@ def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None
             terminal.note("Warning: The cluster has a CORRUPT alarm. The snapshot may contain incorrect data.")
         if any(map(is_fence, reports[source].alarms)):
             terminal.note(
-                "Warning: A migration has fenced the cluster. After etcdutl restores the file, disarm the alarm."
+                "Warning: A migration has raised a CORRUPT alarm to block writes, and the snapshot includes it. "
+                "If you restore the file with etcdutl, run etcdctl alarm disarm on the restored cluster."
             )
         with connect(kubectl, source, objects.client_identity(kubectl, cluster)) as endpoint:
             asyncio.run(download(snapshot(endpoint), file, stall_seconds=kubectl.timeout))

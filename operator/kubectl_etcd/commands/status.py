@@ -54,7 +54,7 @@ def _read_all(kubectl: Kubectl, *, all_namespaces: bool) -> _Frame:
 
 
 def _watch(read: Callable[[], _Frame], output: Output | None) -> None:
-    """Redraw a terminal, or append each change to a pipe. After the first result, API errors do not end the watch."""
+    """Redraw the status on a terminal, or else print each change. API errors end the watch only on the first read."""
     redraw = sys.stdout.isatty() and not output
     previous = None
     while True:

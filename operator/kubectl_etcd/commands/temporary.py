@@ -11,7 +11,8 @@ from kubectl_etcd.errors import CommandError
 def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -> None:
     """Create an object, and delete it when `cleanup` closes. Raises `CommandError`.
 
-    The name must be random: after a timeout or a signal, the object is deleted without proof that this call created it.
+    The name must be random. After a timeout or a signal, it is unknown whether the request succeeded, so any object
+    with that name is deleted.
     """
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     deletion = cleanup.enter_context(ExitStack())

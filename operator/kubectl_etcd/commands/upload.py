@@ -1,7 +1,8 @@
 """`kubectl etcd restore --from-file`.
 
-The file goes to a new claim, through the standard input of an agent in a temporary pod. The EtcdRestore is created only
-after the agent has confirmed the file's digest. Any failure before that deletes the claim.
+The file is streamed with `kubectl exec` to a temporary pod, where the operator's agent program writes it to a new
+PersistentVolumeClaim. The EtcdRestore is created only after the agent has confirmed the file's digest. If anything
+fails before that, the claim is deleted.
 """
 
 import secrets
@@ -72,7 +73,7 @@ def restore_file(
     if identity_secret:
         spec["decryption"] = {"identityRef": {"name": identity_secret}}
     manifest = request_manifest("EtcdRestore", restore_name, name, spec)
-    # A request that the API server rejects must fail before the upload.
+    # Validate the EtcdRestore with a dry run, so that an invalid request fails before the upload.
     result = changes.create(kubectl, manifest, dry_run=True)
     effects = consequences.of_file_restore(
         path, upload, safety_snapshot=safety_snapshot, allow_missing_checksum=allow_missing_checksum
@@ -90,7 +91,7 @@ def restore_file(
             _wait_until_running(kubectl, upload.name)
             _send(kubectl, path, upload)
         _check_unchanged(kubectl, cluster)
-        # A request that times out can still create the EtcdRestore, which then needs the claim.
+        # Keep the claim from here on. Even a create request that times out may have created the EtcdRestore.
         claim_cleanup.pop_all()
     _restore(kubectl, manifest, upload, options, namespace=cluster.metadata.namespace)
 
@@ -114,7 +115,7 @@ def _wait_until_running(kubectl: Kubectl, name: str) -> None:
 
 
 def _warnings(kubectl: Kubectl, name: str) -> list[str]:
-    """Return the warning events of the pod and the claim. Only they report problems with the volume."""
+    """Return the warning events of the pod and the claim. Volume problems appear only in events."""
     with suppress(KubectlError):
         events = kubectl.items("events", f"--field-selector=involvedObject.name={name},type=Warning")
         return [event.get("message", "") for event in events]
@@ -122,7 +123,10 @@ def _warnings(kubectl: Kubectl, name: str) -> list[str]:
 
 
 def _send(kubectl: Kubectl, path: Path, upload: Upload) -> None:
-    """Raise `CommandError` unless the agent confirms the file. kubectl can exit with 0 after it lost the connection."""
+    """Stream the file to the upload pod. Raises `CommandError` unless the agent confirms the file.
+
+    kubectl's exit code is ignored, because it can be 0 after a lost connection.
+    """
     command = ["exec", upload.name, f"--container={UPLOAD_CONTAINER}", "--stdin", "--", *receive_command(upload)]
     with path.open("rb") as file, terminal.progress_bar() as update:
 
@@ -140,7 +144,7 @@ def _send(kubectl: Kubectl, path: Path, upload: Upload) -> None:
 
 
 def _check_unchanged(kubectl: Kubectl, cluster: EtcdCluster) -> None:
-    """Repeat the checks, because an upload can take hours."""
+    """Check again that the same cluster can still be restored, because an upload can take hours."""
     name = cluster.metadata.name
     if get_restorable_cluster(kubectl, name).metadata.uid != cluster.metadata.uid:
         raise CommandError(

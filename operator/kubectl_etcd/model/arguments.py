@@ -8,6 +8,7 @@ from typing import Literal
 
 Output = Literal["json", "yaml"]
 Consumer = Literal["kubeadm", "kind", "cluster-api", "env"]
+#: Which of a cluster's two CAs a command acts on.
 Side = Literal["client", "peer"]
 
 GLOBAL_FLAGS = ("--namespace", "--context", "--kubeconfig", "--as", "--request-timeout")
@@ -40,7 +41,7 @@ class SourceOptions:
     kubeadm_kubeconfig: Path | None = None
 
     def __post_init__(self) -> None:
-        # The values are not quoted, because they may contain a password.
+        # The error messages do not repeat the values, because a value may contain a password.
         if not self.endpoints or not all(re.match("https?://[^@]+$", url) for url in self.endpoints):
             raise ValueError("--endpoints must list URLs without credentials, such as https://10.0.0.1:2379.")
         if self.user and ":" in self.user:

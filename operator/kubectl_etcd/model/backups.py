@@ -21,7 +21,10 @@ def taken_at(backup: EtcdBackup) -> datetime:
 
 
 def latest_backup(backups: Iterable[EtcdBackup]) -> EtcdBackup | None:
-    """Return the newest backup to restore. A safety snapshot does not count: it has data that a user has replaced."""
+    """Return the newest backup that is suitable for a restore.
+
+    Safety snapshots are excluded. A restore takes such a backup of the old data, which the user chose to replace.
+    """
     usable = [
         backup
         for backup in backups
@@ -36,14 +39,17 @@ def latest_backup(backups: Iterable[EtcdBackup]) -> EtcdBackup | None:
 def default_template(
     schedules: Sequence[EtcdBackupSchedule], backups: Iterable[EtcdBackup]
 ) -> EtcdBackupSchedule | EtcdBackup:
-    """Return the object whose store and encryption a new backup uses. Raises `CommandError` unless that is clear."""
+    """Return the schedule, or else the latest backup, from which a new backup copies its store and encryption.
+
+    Raises `CommandError` if the schedules disagree, or if there is nothing to copy from.
+    """
     if len({(schedule.spec.store, _recipients(schedule)) for schedule in schedules}) > 1:
         names = ", ".join(schedule.metadata.name for schedule in schedules)
         raise CommandError(f"The schedules {names} use different stores or recipients. Choose one with --schedule.")
     source = schedules[0] if schedules else latest_backup(backups)
     if source is None:
         raise CommandError(
-            "The cluster has no schedule or completed backup to take the store from. "
+            "The cluster has no schedule or completed backup that shows where to store the backup. "
             "Pass --claim or --store, or use kubectl etcd snapshot to download a local copy."
         )
     return source
@@ -57,7 +63,7 @@ def choose_encryption(
     inherited: Encryption | None, recipients: Sequence[str], identity_secret: str | None, verify: Verification
 ) -> Manifest | None:
     """Return spec.encryption for a new backup. The flags take precedence over `inherited`. Raises `CommandError`."""
-    if describe_invalid_recipient(recipients):  # The value is not quoted, because it may be a private key.
+    if describe_invalid_recipient(recipients):  # The error omits the value, which may be a private key.
         raise CommandError("Each --recipient must be an age public key. Print it with age-keygen -y FILE.")
     recipients = recipients or (inherited.recipients if inherited else ())
     if identity_secret and not (recipients and verify == "Restore"):
@@ -70,7 +76,7 @@ def choose_encryption(
 
 
 def choose_decryption(backup: EtcdBackup, identity_secret: str | None) -> Manifest | None:
-    """Return spec.decryption for a restore of the backup. Raises `CommandError` if it lacks a required Secret."""
+    """Return spec.decryption for a restore. Raises `CommandError` if an encrypted backup's key Secret is unknown."""
     if backup.spec.encryption is None and not identity_secret:
         return None
     return {"identityRef": _identity_reference(backup.spec.encryption, identity_secret)}
@@ -82,7 +88,7 @@ def _identity_reference(encryption: Encryption | None, identity_secret: str | No
     if encryption and encryption.identity_ref:
         return {"name": encryption.identity_ref.name}
     raise CommandError(
-        "The backup is encrypted. Pass --identity-secret with the name of a Secret with its private key."
+        "The backup is encrypted. Pass --identity-secret with the name of a Secret that has the age private key."
     )
 
 

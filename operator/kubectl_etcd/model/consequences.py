@@ -17,10 +17,10 @@ from kubectl_etcd.model.formats import moment
 from kubectl_etcd.model.uploads import Upload
 
 SINGLE_MEMBER_OUTAGE = "The cluster has one member, so it is unavailable during a restart."
-_OUTAGE = "All members stop for the switch. Clients cannot read or write during that time."
+_OUTAGE = "All members stop while the data is replaced. Clients cannot read or write during that time."
 _BACKUP_WARNINGS = {
     "Corrupt": "Warning: The backup was taken during a CORRUPT alarm. Its data may be incorrect.",
-    "WithoutQuorum": "Warning: The backup was taken without a quorum. It may also lack earlier writes.",
+    "WithoutQuorum": "Warning: The backup was taken without a quorum. It may lack writes that preceded it.",
     "RestoreNotTested": "Warning: The test restore of the backup could not run. Only its checksum was verified.",
 }
 
@@ -51,7 +51,7 @@ def of_file_restore(
         _safety_snapshot(safety_snapshot),
     ]
     if safety_snapshot:
-        lines.append("A new PersistentVolumeClaim holds the file and that backup until you delete it.")
+        lines.append("A new PersistentVolumeClaim holds the file and that backup until you delete the claim.")
     if allow_missing_checksum:
         lines.append("Warning: A copy of member/snap/db can lack the latest writes. Damage to it may go undetected.")
     return lines
@@ -78,9 +78,10 @@ def of_cutover(migration: EtcdMigration) -> list[str]:
     downtime = f"about {status.estimated_downtime}" if status.estimated_downtime else "unknown"
     lines = [
         f"The etcd at {', '.join(spec.source.endpoints)} stops accepting writes. Its health checks fail.",
-        f"Its data is copied to this cluster, which opens after a comparison. The estimated downtime is {downtime}.",
+        "Its data is copied to this cluster. This cluster accepts writes once the copy is verified to match.",
+        f"The estimated downtime is {downtime}.",
         f"If the cutover fails or takes more than {spec.fence_timeout}, the source accepts writes again without loss.",
-        "After this cluster has opened, the cutover cannot be undone. The source keeps its data and rejects writes.",
+        "Once this cluster accepts writes, the cutover cannot be undone. The source keeps its data and rejects writes.",
     ]
     if spec.kubeadm:
         lines.append("The kubeadm cluster cannot change objects or start pods meanwhile. Its running pods continue.")
@@ -102,7 +103,7 @@ def of_retirement(binding: ApiServerBinding) -> list[str]:
 def of_recovery(
     cluster: EtcdCluster, source: str, revisions: Mapping[str, int], *, accept_data_loss: bool
 ) -> list[str]:
-    """`revisions` has the current etcd revision of each member that responds."""
+    """Describe a quorum recovery from the member `source`. `revisions` covers the members that respond."""
     lines = []
     for member in cluster.status.members:
         if member.name in revisions:
@@ -126,7 +127,9 @@ def of_hibernation(*, force: bool) -> list[str]:
         "The volumes keep the data. No backups are taken.",
     ]
     if force:
-        lines.append("Bound API servers stop working, and running backups fail, because you passed --force.")
+        lines.append(
+            "API servers that use this cluster stop working, and running backups fail, because you passed --force."
+        )
     return lines
 
 
@@ -154,12 +157,12 @@ def of_rotation(cluster: EtcdCluster, side: Side) -> list[str]:
         lines = [
             f"All {side} certificates are requested again from {issuer.description}.",
             "The old certificates stay valid, unless you have replaced the issuer's root CA.",
-            "If you have, the CA is rotated and each member restarts twice.",
+            "If you have replaced the root CA, the CA is rotated and each member restarts twice.",
         ]
     if cluster.spec.members == 1:
         lines.append(SINGLE_MEMBER_OUTAGE)
     if side == "client":
         grace_period = cluster.spec.tls.client.rotation_grace_period
-        lines.append(f"Clients lose access unless they reload their Secret within {grace_period} of each change.")
+        lines.append(f"Clients lose access unless they reload their Secret within {grace_period} of each change to it.")
         lines.append("Exported certificates stop working when their CA is replaced.")
     return lines

@@ -20,7 +20,7 @@ def start_patch(cluster: EtcdCluster, version: str, image: str | None) -> Manife
     is_previous = _RELEASE.fullmatch(version) and minor_number(version) == previous
     if not is_previous or version_number(version) < version_number(minimum):
         raise CommandError(
-            f"etcd {running} can be downgraded only to a {minor(minimum)} release from {minimum}. "
+            f"etcd {running} can be downgraded only to a {minor(minimum)} release, {minimum} or later. "
             f"Use --to {recommended}."
         )
     return _patch(cluster, version, image, consent=minor(version))

@@ -21,7 +21,7 @@ _INHERITED_POD_FIELDS = ("nodeName", "tolerations", "imagePullSecrets", "securit
 
 
 def names_of(cluster: EtcdCluster) -> Names:
-    """Return the object names of a cluster. Host names are not usable, because the cluster domain is unknown."""
+    """Return the names of a cluster's objects. Do not use the DNS names: the plugin lacks the cluster domain."""
     return Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
 
 
@@ -35,7 +35,11 @@ def is_hibernated(cluster: EtcdCluster) -> bool:
 
 
 def candidate_pods(cluster: EtcdCluster, pods: Sequence[Pod], member: str | None) -> list[Pod]:
-    """Return the pod of `member`, or else all pods worth trying, best first. Raises `CommandError` if there is none."""
+    """Return the running pod of `member` or, without `member`, the running voters that may serve clients.
+
+    Ready pods come first, and the leader is preferred among the members that responded to the operator.
+    Raises `CommandError` if there is no such pod.
+    """
     if is_hibernated(cluster):
         raise CommandError(f"EtcdCluster {cluster.metadata.name} is hibernated. Use kubectl etcd resume to start it.")
     running = [pod for pod in pods if pod.container(CONTAINER).running]
@@ -67,7 +71,7 @@ def newest_member(reports: Mapping[str, MemberReport]) -> str:
 
 
 def etcdctl_command(cluster: EtcdCluster, arguments: Sequence[str]) -> list[str]:
-    """Return the command line for a member's pod or a `client_pod`."""
+    """Return the etcdctl command line to run in a member's pod or in a pod from `client_pod`."""
     flags = []
     # etcdctl would add the user's endpoints to ours instead of replacing them.
     if not any(argument.partition("=")[0] == "--endpoints" for argument in arguments):
@@ -81,8 +85,9 @@ def etcdctl_command(cluster: EtcdCluster, arguments: Sequence[str]) -> list[str]
 def client_pod(cluster: EtcdCluster, member: Pod, name: str) -> Manifest:
     """Return a pod in which etcdctl connects to the member as etcd's root user.
 
-    The image has no `sleep`, so the main process is etcd's TCP gateway to the member. The pod runs on the member's
-    node. It therefore needs no scheduler, image pull or DNS.
+    The etcd image has no `sleep` to keep the pod running, so the main process is `etcd gateway`, which forwards the
+    loopback client port to the member's IP address. The pod uses the member's node and image. It therefore needs no
+    scheduler, image pull or DNS.
     """
     host = f"[{member.ip}]" if ":" in member.ip else member.ip
     gateway_flags = [f"--endpoints={host}:{CLIENT_PORT}", f"--listen-addr={_LOOPBACK_ADDRESS}", "--retry-delay=1s"]
@@ -117,7 +122,7 @@ def client_pod(cluster: EtcdCluster, member: Pod, name: str) -> Manifest:
         },
     }
     pod = apply_settings(pod, helper_settings(cluster.spec))
-    # The member's node must admit the pod, whatever placement spec.helpers asks for.
+    # Drop the placement from spec.helpers. The kubelet would reject the pod if the member's node did not match it.
     spec = {field: value for field, value in pod["spec"].items() if field not in ("nodeSelector", "affinity")}
     spec |= {field: member.spec[field] for field in _INHERITED_POD_FIELDS if field in member.spec}
     return {**pod, "spec": spec}

@@ -1,4 +1,7 @@
-"""Lays out the output of `migrate status`, which is also the preflight report."""
+"""Lays out the output of `kubectl etcd migrate status`. `migrate start` prints the same view after its checks.
+
+`kubectl_etcd.model.migrations` defines the terms source, target, cutover and fence.
+"""
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
@@ -14,15 +17,15 @@ from kubectl_etcd.model.overview import NextStep
 from kubectl_etcd.model.status_view import steps_view
 
 LIFT_FENCE_PURPOSE = (
-    "Only if the operator is unavailable and the phase is not yet Switching, lift the source's fence. "
-    "Run this in a directory with one file for each key of the source's Secrets. "
-    "It clears all alarms, so check with `alarm list` that there is only one"
+    "Only if the operator is unavailable and the phase is not yet Switching, let the source accept writes again. "
+    "Run this command in a directory with one file for each key of the source's Secrets. "
+    "The command disarms all alarms, so first check that `alarm list` shows only the migration's alarm (the fence)"
 )
 _SOURCE_WRITES = {"True": Text("rejected (fenced)", "yellow"), "False": Text("not fenced")}
 
 
 def migration_view(migration: EtcdMigration, now: datetime, scope: str) -> Group:
-    """`scope` has the flags to append to suggested commands."""
+    """Lay out the migration's status. `scope` has the flags, such as -n, to append to suggested commands."""
     metadata, status = migration.metadata, migration.status
     title = Text(f"EtcdMigration {metadata.namespace}/{metadata.name}: ", "bold")
     parts: list[RenderableType] = [title + phase_text(status.phase)]
@@ -57,7 +60,7 @@ def _facts(migration: EtcdMigration, now: datetime) -> Iterator[tuple[str, Text 
     if status.attempt and (fenced := find_condition(status.conditions, "SourceFenced")):
         writes = _SOURCE_WRITES.get(fenced.status, Text("unknown", "yellow"))
         if status.opened_at and fenced.status == "True":
-            writes = Text.assemble(writes, " when last checked, before the target opened")
+            writes = Text.assemble(writes, " when last checked, before the target accepted writes")
         yield "Source writes", writes
     if status.deadline and status.phase in CANCELABLE_PHASES:
         yield "Deadline", moment(status.deadline, now)
@@ -66,7 +69,7 @@ def _facts(migration: EtcdMigration, now: datetime) -> Iterator[tuple[str, Text 
     if proof := status.verification:
         yield "Verified equal", f"keys: {proof.keys}, leases: {proof.leases}, revision: {proof.revision}"
     if status.opened_at:
-        yield "Target opened", moment(status.opened_at, now)
+        yield "Target writable since", moment(status.opened_at, now)
 
 
 def _findings_view(title: str, findings: Sequence[Finding], style: str) -> Iterator[Text]:
@@ -93,13 +96,13 @@ def _kubectl_steps(migration: EtcdMigration) -> Iterator[tuple[str, str]]:
         if phase != "Switching":
             yield "Cancel the cutover", f"etcd migrate cancel {name}"
     elif phase == "Blocked":
-        yield "After you have fixed the blockers, read the next check", f"etcd migrate status {name}"
+        yield "After you have fixed the blockers, see the result of the next check", f"etcd migrate status {name}"
         yield (
             "To use other addresses or credentials, delete the migration and start again",
             f"delete etcdmigration {name}",
         )
     elif phase == "ReadyForCutover":
-        yield "Start the cutover when writes can stop", f"etcd migrate cutover {name}"
+        yield "Start the cutover when your clients can tolerate a pause in writes", f"etcd migrate cutover {name}"
     elif phase == "Aborted":
         yield "After you have fixed the cause, try again", f"etcd migrate cutover {name}"
     else:

@@ -1,4 +1,9 @@
-"""Builds the objects of a migration, and decides when its commands stop waiting."""
+"""Builds the objects of a migration, and decides when the `migrate` commands stop waiting.
+
+A migration copies a running etcd (the source) into an empty EtcdCluster (the target). The cutover is the step that
+stops writes to the source, copies the data, and lets the target accept writes. The operator stops the writes with a
+fence, which is an etcd alarm (see `core.etcd.fence`). Lifting the fence disarms that alarm.
+"""
 
 import base64
 from collections.abc import Mapping
@@ -25,10 +30,10 @@ def secret_labels(migration: str) -> dict[str, str]:
 
 
 def secret_manifest(migration: str, role: SecretRole, data: Mapping[str, bytes]) -> Manifest:
-    """Return a Secret without an owner.
+    """Return a Secret for the migration. It has no owner reference, because it must outlive the EtcdMigration.
 
-    The binding needs the kubeconfig after the migration. The source's credentials lift the fence while the migration is
-    being deleted, and a foreground deletion would remove its dependents first.
+    The ApiServerBinding still needs the kubeconfig after the migration. The operator needs the source's credentials to
+    lift the fence while the EtcdMigration is being deleted, but a foreground deletion would remove owned Secrets first.
     """
     return {
         "apiVersion": "v1",
@@ -58,7 +63,10 @@ def is_current(migration: EtcdMigration) -> bool:
 
 
 def is_cutover_requested(migration: EtcdMigration) -> bool:
-    """Whether a cutover runs, has completed, or starts without another request. spec.cutover alone does not tell."""
+    """Whether a cutover is running, has completed, or will start without another request.
+
+    spec.cutover alone is not enough: the operator ignores true unless it has seen false since the last cutover.
+    """
     status = migration.status
     is_accepted = bool(status.cutover_allowed) or status.phase in (*CANCELABLE_PHASES, *COMMITTED_PHASES)
     return migration.spec.cutover and is_accepted
@@ -69,7 +77,10 @@ def _describe(migration: EtcdMigration) -> str:
 
 
 def preflight_progress(migration: EtcdMigration) -> Progress:
-    """Wait for the checks to end. Also wait for a target that is not ready, because it is often still being created."""
+    """Wait for the preflight checks to end.
+
+    Keep waiting if the only blocker is that the target is not ready, because the target is often still being created.
+    """
     phase = migration.status.phase
     reasons = {blocker.reason for blocker in migration.status.blockers}
     if phase in (None, "Checking") or (phase == "Blocked" and reasons == {MigrationReason.TARGET_NOT_READY}):
@@ -85,7 +96,7 @@ def check_not_blocked(migration: EtcdMigration) -> None:
 
 
 def reset_progress(migration: EtcdMigration) -> Progress:
-    """Wait until the operator has seen spec.cutover set to false, and accepts another request."""
+    """Wait until the operator has seen spec.cutover set to false, so that setting it to true starts a cutover."""
     check_not_blocked(migration)
     status = migration.status
     is_ready = bool(status.cutover_allowed) and status.phase in ("ReadyForCutover", "Aborted")
@@ -93,14 +104,20 @@ def reset_progress(migration: EtcdMigration) -> Progress:
 
 
 def cutover_progress(before: EtcdMigration, migration: EtcdMigration) -> Progress:
-    """`before` is the migration before the request. It can have the record of an earlier, aborted cutover."""
+    """Wait until the cutover has completed.
+
+    `before` is the EtcdMigration from before the request. If `before` already shows an aborted cutover, that abort is
+    not reported as a failure of this request.
+    """
     status = migration.status
     is_previous = before.status.phase == "Aborted" and status.attempt == before.status.attempt
     if status.phase == "Aborted" and not is_previous:
         cause = status.attempt.abort.message if status.attempt and status.attempt.abort else status.message
         raise OperationError(sentences("The cutover was aborted.", cause, "To try again, run this command again."))
     if not migration.spec.cutover and status.phase not in ("Aborting", *COMMITTED_PHASES):
-        raise OperationError("Another client has reset spec.cutover. Check whether a GitOps tool manages the field.")
+        raise OperationError(
+            "Someone has set spec.cutover back to false. Check whether a GitOps tool manages the field."
+        )
     if status.phase == "Blocked":
         advice = "The request remains active. To withdraw it, use kubectl etcd migrate cancel."
         raise OperationError(sentences("The cutover has not started.", status.message, advice))
@@ -110,19 +127,21 @@ def cutover_progress(before: EtcdMigration, migration: EtcdMigration) -> Progres
 
 
 def check_cancelable(migration: EtcdMigration) -> None:
-    """Raise `OperationError` after the decision to open the target."""
+    """Raise `OperationError` if the operator has already decided to let the target accept writes."""
     if migration.status.phase in COMMITTED_PHASES:
         raise OperationError(
             f"EtcdMigration {migration.metadata.name} is {migration.status.phase} and can no longer be canceled. "
             f"EtcdCluster {migration.spec.cluster_ref.name} may have writes that the source does not have. "
-            "Do not lift the source's fence."
+            "Do not lift the source's fence, which is the alarm that blocks writes to the source."
         )
 
 
 def cancel_progress(migration: EtcdMigration) -> Progress:
     check_cancelable(migration)
     if migration.spec.cutover:
-        raise OperationError("Another client has reset spec.cutover. Check whether a GitOps tool manages the field.")
+        raise OperationError(
+            "Someone has set spec.cutover back to true. Check whether a GitOps tool manages the field."
+        )
     return Progress(_describe(migration), done=migration.status.phase not in (*CANCELABLE_PHASES, "Aborting"))
 
 

@@ -1,4 +1,8 @@
-"""Everything that `status` knows about a cluster, and the conclusions that it draws."""
+"""Holds the objects that `kubectl etcd status` has read, and derives warnings, alarms and next steps from them.
+
+A shard is one of several operator Deployments, each of which manages some of the clusters. An operator rollout restarts
+a cluster's pods to apply an operator upgrade. A fence is an etcd alarm with which a migration blocks writes.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -64,7 +68,7 @@ def _shard_of(operator: Workload) -> str:
 def _operator_problem(overview: Overview) -> str | None:
     assignment = overview.cluster.status.shard
     if assignment and assignment.state != "Active":
-        return f"The cluster has left shard {assignment.name}, and no other shard has acquired it yet."
+        return f"The cluster has left shard {assignment.name} of the operator, and no other shard manages it yet."
     if overview.operators is None:
         return None
     shard = shard_name(overview)
@@ -75,7 +79,10 @@ def _operator_problem(overview: Overview) -> str | None:
 
 
 def stale_reasons(overview: Overview) -> list[str]:
-    """Return the evidence that the status is out of date. Its age proves nothing: it is written only on a change."""
+    """Return the reasons to suspect that the cluster's status is out of date.
+
+    The age of the status is not a reason, because the operator writes the status only when something changes.
+    """
     cluster = overview.cluster
     reasons = []
     if problem := _operator_problem(overview):
@@ -104,7 +111,7 @@ def alarms(overview: Overview) -> list[str] | None:
 
 
 def other_findings(cluster: EtcdCluster) -> list[Condition]:
-    """Return the abnormal conditions that add to status.message."""
+    """Return the abnormal conditions whose messages are not already part of status.message."""
     shown = cluster.status.message or ""
     findings = []
     for condition in cluster.status.conditions:
@@ -115,7 +122,7 @@ def other_findings(cluster: EtcdCluster) -> list[Condition]:
 
 
 def unfinished_rollout_reason(cluster: EtcdCluster) -> str | None:
-    """Return the state of the rollout after an operator upgrade, or None if there is none."""
+    """Return the reason of the UpToDate condition if an operator rollout is unfinished, and otherwise None."""
     condition = find_condition(cluster.status.conditions, "UpToDate")
     return condition.reason if condition and condition.status == "False" else None
 
@@ -190,7 +197,10 @@ def _rollout_steps(cluster: EtcdCluster, reasons: set[str]) -> Iterator[tuple[st
     if Reason.ROLLOUT_AWAITING_APPROVAL in reasons:
         yield "Restart the pods to apply the operator upgrade", f"{annotate} {APPROVE_ROLLOUT}={rollout.revision}"
     if Reason.ROLLOUT_FAILED in reasons:
-        yield "Skip this rollout, so that other clusters continue", f"{annotate} {SKIP_ROLLOUT}={rollout.revision}"
+        yield (
+            "Skip this cluster, so that the operator upgrade continues with other clusters",
+            f"{annotate} {SKIP_ROLLOUT}={rollout.revision}",
+        )
 
 
 def _member_steps(overview: Overview) -> Iterator[tuple[str, str]]:
@@ -217,7 +227,7 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     if Reason.NO_LEADER in reasons:
         yield "Save the surviving data", f"etcd snapshot {name} {name}.db"
     if cluster.spec.storage.medium == "Memory":
-        # In-memory data supports neither a recovery nor an in-place restore.
+        # A cluster that stores its data in memory supports neither a quorum recovery nor an in-place restore.
         if Reason.NO_LEADER in reasons:
             yield "Take a backup that the operator can restore", f"etcd backup {name} --wait"
         yield "Choose a backup to restore to a new cluster", f"etcd backups {name}"

@@ -1,7 +1,7 @@
-"""Decides when `--wait` ends. A function raises `OperationError` if the operation has failed.
+"""Decides when `--wait` ends. The functions raise `OperationError` if the operation has failed.
 
-An annotation does not change metadata.generation, so Ready can predate a restart or rotation request. Those operations
-are complete only when their effect is visible.
+A restart or a CA rotation is requested with an annotation, which does not change metadata.generation. A Ready status
+can therefore be older than the request, so these operations also wait for restarted pods or new certificates.
 """
 
 from collections.abc import Sequence
@@ -71,7 +71,8 @@ def hibernation_progress(cluster: EtcdCluster) -> Progress:
 def restart_progress(
     before: EtcdCluster, old_pods: Sequence[Pod], cluster: EtcdCluster, pods: Sequence[Pod]
 ) -> Progress:
-    # A new request is also the way to retry a reverted rollout, so the previous failure does not count.
+    # Users also request a restart to retry a rollout that the operator reverted. A RolloutReverted condition that
+    # existed before this request is therefore not a failure of this request.
     reverted = _progressing_message(cluster, Reason.ROLLOUT_REVERTED)
     previous = find_condition(before.status.conditions, "Progressing")
     if reverted and previous not in cluster.status.conditions:
@@ -91,7 +92,7 @@ def version_progress(version: str, cluster: EtcdCluster) -> Progress:
 
 
 def defragmentation_progress(cluster: EtcdCluster) -> Progress:
-    """Follow the newest request. It also covers an earlier one that it has replaced."""
+    """Wait for the defragmentation that the annotation requests now, even if another user has replaced our request."""
     request, status = cluster.metadata.annotations.get(DEFRAGMENT), cluster.status.defragmentation
     if request is None:
         raise OperationError(f"The annotation {DEFRAGMENT} was removed. Check whether a GitOps tool manages it.")
@@ -112,7 +113,10 @@ def forced_rotation_progress(cluster: EtcdCluster) -> Progress:
 
 
 def _issue_time(cluster: EtcdCluster, side: Side) -> datetime | None:
-    """Return when the certificate that a rotation replaces was issued. An issuer may keep its CA."""
+    """Return the issue time of a certificate that every rotation replaces.
+
+    That is normally the CA. A cert-manager issuer may keep its CA, so the server or peer certificate is used instead.
+    """
     names = names_of(cluster)
     if side == "client":
         secret = names.server_certificate if cluster.spec.tls.client.issuer_ref else names.client_ca
@@ -150,7 +154,7 @@ def restore_progress(restore: EtcdRestore) -> Progress:
 def rollback_progress(restore: EtcdRestore) -> Progress:
     phase = restore.status.phase
     degraded = find_condition(restore.status.conditions, "Degraded")
-    # The phase does not show a rejection, because a restore that has Failed can also be rolled back.
+    # A Failed restore can still be rolled back, so only the Degraded reason shows that the rollback was rejected.
     rejections = (RestoreReason.CANNOT_ROLL_BACK, RestoreReason.CLUSTER_DELETED, RestoreReason.SUPERSEDED)
     if phase == "Skipped" or (degraded and degraded.reason in rejections):
         raise OperationError(f"EtcdRestore {restore.metadata.name} was not rolled back. {restore.status.message}")

@@ -11,10 +11,10 @@ REDACTED = "REDACTED"
 
 #: Fields in which users can put arbitrary values, at any depth. Pod templates also occur in EtcdCluster specs.
 _FREE_FORM_FIELDS = ("args", "command", "httpHeaders", "volumeAttributes", "flexVolume")
-#: Other annotations can contain anything. kubectl and GitOps tools store whole manifests in them.
+#: Prefixes of the annotations to keep. Others are redacted: kubectl and GitOps tools store whole manifests in them.
 _KEPT_ANNOTATIONS = (f"{GROUP}/", "pv.kubernetes.io/", "volume.kubernetes.io/", "deployment.kubernetes.io/")
 _CREDENTIALS = (
-    # The end is missing if a message was truncated.
+    # The END line is optional, because a truncated message can lack it.
     re.compile(r"()-----BEGIN [A-Z ]*PRIVATE KEY-----[\w\s+/=\\]*(?:-----END [A-Z ]*PRIVATE KEY-----)?"),
     re.compile(r"(?i)(AGE-SECRET-KEY-)[\w-]{2,}"),
     re.compile(r"(://)[^/\s:@\"]+:[^/\s@\"]+(?=@)"),
@@ -60,7 +60,7 @@ def _redact_variable(variable: Any) -> Any:
 
 
 def _redact_embedded_json(text: str) -> str:
-    """Redact a document in a string, such as the cluster record with its copies of the spec."""
+    """Redact JSON that is stored in a string, such as the operator's saved copies of an EtcdCluster's spec."""
     try:
         return json.dumps(redact(json.loads(text)))
     except ValueError:

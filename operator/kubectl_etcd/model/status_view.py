@@ -1,4 +1,4 @@
-"""Lays out the output of `status`."""
+"""Lays out the output of `kubectl etcd status`."""
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
@@ -154,7 +154,7 @@ def _database(overview: Overview) -> Text:
 
 
 def _defragmentation(status: DefragmentationStatus, now: datetime) -> Text:
-    """Describe the current or last run, and what the next one waits for. The text is empty if there is neither."""
+    """Describe the current or last defragmentation, and what a pending one waits for. The text can be empty."""
     lines, run = [], status.run
     if run and run.finished_at:
         details = "" if run.phase == "Completed" else f": {run.message}"
@@ -198,7 +198,7 @@ def _access_control(status: AccessControlStatus) -> Text:
         subject = f"binding {user.binding}" if user.binding else f"client {user.name}"
         detail = user.message
         if user.state == "Retained":
-            detail = f"The binding was deleted. To end its access, delete Secret {user.secret_name}."
+            detail = f"The binding was deleted. To revoke its etcd access, delete Secret {user.secret_name}."
         line = f"{subject}, {user.state}: {detail}" if detail else f"{subject}, {user.state}"
         lines.append(Text(line, "" if user.state == "Applied" else "yellow"))
     return Text("\n").join(lines)

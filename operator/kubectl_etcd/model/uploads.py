@@ -1,4 +1,7 @@
-"""Builds the claim and the pod that receive a local snapshot file."""
+"""Builds the PersistentVolumeClaim and the pod to which `restore --from-file` uploads a local snapshot file.
+
+The claim also receives the safety snapshot, which is the backup of the current data that a restore takes first.
+"""
 
 import math
 from dataclasses import dataclass
@@ -16,14 +19,14 @@ UPLOAD_CONTAINER = "upload"
 _MOUNT_PATH = "/backups"
 #: Ends the pod if the plugin is killed before it can delete the pod.
 _POD_LIFETIME_SECONDS = 24 * 3600
-#: A file system needs part of the volume for itself.
+#: Leaves room on the volume for the file system's own overhead.
 _CAPACITY_FACTOR = 1.2
 _GIB = 1 << 30
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Upload:
-    """A file of `size` bytes. Its claim and its pod are both called `name`."""
+    """A snapshot file of `size` bytes to upload. `name` is the name of both the claim and the upload pod."""
 
     name: str
     cluster_name: str
@@ -32,9 +35,10 @@ class Upload:
 
     @property
     def path(self) -> str:
-        """The path on the volume. It is part of a restore's identity, so it has no random part.
+        """The file's path on the volume.
 
-        The chart's admission policy recognizes this path, and lets a user restore the file only into this cluster.
+        The path has no random part, because `EtcdRestore.request_id` is derived from it. The Helm chart's admission
+        policy recognizes this format, and lets a user restore the file only into the cluster that the path names.
         """
         return f"upload-{self.cluster_name}-{self.sha256[:12]}"
 
@@ -46,9 +50,9 @@ def restore_source(upload: Upload, *, allow_missing_checksum: bool) -> Manifest:
 
 
 def upload_claim(cluster: EtcdCluster, upload: Upload, *, safety_snapshot: bool) -> Manifest:
-    """Return a claim with room for the file and the safety snapshot, which a restore writes to its source's store.
+    """Return a claim with room for the file and the safety snapshot, which the restore stores next to the file.
 
-    It has no owner. Like any safety snapshot, this one must outlive the EtcdRestore and the EtcdCluster.
+    The claim has no owner reference, because the safety snapshot must outlive the EtcdRestore and the EtcdCluster.
     """
     needed_bytes = upload.size
     if safety_snapshot:
@@ -75,7 +79,7 @@ def is_claim_unneeded(restore: EtcdRestore) -> bool:
 def upload_pod(cluster: EtcdCluster, upload: Upload, agent: AgentStatus) -> Manifest:
     """Return an idle pod in which `receive_command` runs.
 
-    It has the user and the placement of the operator's pods that mount the volume after it.
+    The pod has the same user ID and placement as the operator's restore pods, which mount the volume later.
     """
     container = helper_container(
         UPLOAD_CONTAINER,
@@ -99,6 +103,6 @@ def upload_pod(cluster: EtcdCluster, upload: Upload, agent: AgentStatus) -> Mani
 
 
 def receive_command(upload: Upload) -> list[str]:
-    """Return the command that stores its standard input. The first line of its output is the result."""
+    """Return the command that writes its standard input to the volume. Its first output line is the result."""
     flags = [f"--size={upload.size}", f"--sha256={upload.sha256}", "--result=/dev/null"]
     return [*AGENT_COMMAND, "receive", f"{_MOUNT_PATH}/{upload.path}", *flags]

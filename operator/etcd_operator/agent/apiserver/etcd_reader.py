@@ -9,12 +9,12 @@ from typing import Protocol
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Alarm, Endpoint
 
-#: An address that drops packets delays both the switch and the next heartbeat by this long.
+#: Short, because an address that drops packets stalls the polling loop in `standby` for this long.
 _POLL_TIMEOUT_SECONDS = 1.0
 
 
 class EtcdReader(Protocol):
-    """Reads that a quorum confirms. Each raises `EtcdError`."""
+    """Linearizable etcd reads. Every method can raise `EtcdError`."""
 
     def value(self, endpoint: Endpoint, key: bytes) -> bytes | None:
         """Return the value of the key, or None if it does not exist."""

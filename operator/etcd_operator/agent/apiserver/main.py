@@ -1,8 +1,13 @@
 """Switch a node's kube-apiserver to another etcd.
 
-The program runs as root with the node's PID namespace, network and /etc/kubernetes. A refused or reverted change is a
-result, not an error. The program fails only if it leaves an unverified manifest in place, or a migration relies on it.
-The kubelet then restarts it, because no other component may be able to finish or roll back the change.
+The program runs as root with the node's PID namespace, network and /etc/kubernetes. It normally exits successfully,
+even if it refused or rolled back the change, and reports the outcome in its termination message.
+
+In two cases it exits with an error, so that the kubelet restarts it. The operator may be unable to start a new pod in
+these cases, because the API server may be down or unable to write:
+
+- An error interrupted the replacement of the static pod manifest, which must still be verified or rolled back.
+- A check failed, but a migration already relies on this agent to switch the API server later (see `standby`).
 """
 
 import contextlib
@@ -33,7 +38,7 @@ def read_certificate_files(folder: Path) -> dict[str, bytes]:
 
 
 def run(folder: Path, files: NodeFiles, watch: ApiServerMonitor, *, digest: str = "") -> Result:
-    """Execute the task in the folder, which must match `digest` if that is set. The result reports all errors."""
+    """Execute the task in the folder, which must match `digest` if that is set. Errors are returned, not raised."""
     try:
         task, cert_files = Task.parse((folder / TASK_FILE).read_bytes()), read_certificate_files(folder)
         if digest and task.digest(cert_files) != digest:
@@ -55,7 +60,7 @@ def run(folder: Path, files: NodeFiles, watch: ApiServerMonitor, *, digest: str 
 
 @contextlib.contextmanager
 def _node_lock(files: NodeFiles) -> Iterator[None]:
-    """Hold the node-wide lock. Raises BlockingIOError if another run has it, such as a force-deleted pod."""
+    """Hold the node-wide lock. Raises BlockingIOError if another agent has it, as in a force-deleted pod."""
     path = files.path(f"{SAVED_FOLDER}/lock")
     path.parent.mkdir(mode=0o700, exist_ok=True)
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -79,7 +84,10 @@ def main(folder: Path, digest: str) -> dict[str, Any]:
 
 
 def _has_entered_standby(folder: Path, files: NodeFiles) -> bool:
-    """Return whether an agent with this task may have reported that it waits. A fenced cluster cannot replace it."""
+    """Return whether an agent with this task may have told a migration that it is ready to switch the API server.
+
+    The migration may then have blocked writes to the cluster's etcd, so the operator could not create another pod.
+    """
     cutover = None
     try:
         cutover = Task.parse((folder / TASK_FILE).read_bytes()).cutover

@@ -70,7 +70,7 @@ class NodeFiles:
             return None
 
     def write(self, name: str, data: bytes, *, mode: int | None = 0o600) -> None:
-        """Replace a file atomically. If `mode` is None, keep its mode and owner. Raises `OSError`.
+        """Replace a file atomically. If `mode` is None, keep the file's mode and owner. Raises `OSError`.
 
         A missing parent directory is created with mode 0700. The directory is synced even if the content is unchanged,
         because a previous run may have been killed before the sync.

@@ -1,4 +1,9 @@
-"""What a node remembers about the etcd that its API server used before a migration, and how that etcd is retired."""
+"""Keeps a node's API server from returning to the etcd that it used before a migration, and stops that etcd.
+
+A migration copies the data of the old etcd (the source) to a new one (the target). It blocks writes to both with an
+alarm, the fence (see `core.etcd.fence`), and disarms only the target's alarm when it succeeds. To retire a stacked etcd
+means to remove its static pod from the node.
+"""
 
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -18,13 +23,15 @@ RETIRED_ETCD_PATH = f"{SAVED_FOLDER}/etcd.yaml"
 @with_config(ConfigDict(extra="forbid", ser_json_bytes="base64", val_json_bytes="base64"))
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MigrationRecord:
-    """Proof that the checks of one migration attempt passed. They cannot be repeated while the target is fenced.
+    """Records that the node passed its checks for one attempt of a migration.
+
+    A restarted agent relies on this record, because it cannot repeat the checks while the target is fenced.
 
     Attributes:
-        fence_id: The fence of the attempt, in hex.
-        manifest: The API server's manifest at that time. It names the certificate for the source.
+        fence_id: The ID of the attempt's fence, in hex.
+        manifest: The API server's manifest at the time of the checks. It names the client certificate for the source.
         servers: Client URLs of the source: first those that the API server uses, then those of the other members.
-        switched: The target has opened, so the source stays fenced for good.
+        switched: The target has the copied data and accepts writes, so the source stays fenced permanently.
     """
 
     fence_id: str
@@ -63,15 +70,15 @@ def retire_stacked_etcd(files: NodeFiles) -> None:
 
 
 def check_not_abandoned(files: NodeFiles, servers: Collection[str]) -> None:
-    """Raise `RefusedError` if the servers belong to an etcd that was fenced for good or retired.
+    """Raise `RefusedError` if the servers belong to an etcd that is permanently fenced or was retired.
 
     A readiness check would not reveal a fence, because an API server becomes ready without writing.
     """
     record = read_migration(files)
     if record is not None and record.switched and set(servers) & set(record.servers):
-        cause = "A migration has fenced it, and it lacks all later writes."
+        cause = "A migration has moved its data to another etcd. It is read-only and lacks all later writes."
     elif _is_retired(files, servers):
-        cause = f"It was retired, and its manifest is in {RETIRED_ETCD_PATH}."
+        cause = f"It was retired: its static pod manifest was moved to {RETIRED_ETCD_PATH}."
     else:
         return
     raise RefusedError(Reason.ORIGINAL_ETCD_RETIRED, f"Cannot return to the etcd at {','.join(servers)}. {cause}")

@@ -1,6 +1,8 @@
 """Checks from a node whether its API server can safely switch to the target etcd.
 
-These are the binding controller's rules, applied to an API server that cannot be stopped during the switch.
+The current etcd is the one that the API server uses now, and the target is the one that it should use. The
+ApiServerBinding controller applies the same rules to a Deployment or StatefulSet (see `core.apiserver.etcd_checks`).
+The difference is that the API servers of a kubeadm cluster cannot all be stopped during the switch.
 """
 
 import asyncio
@@ -51,7 +53,7 @@ class PreflightProbe:
 
     @property
     def same_cluster(self) -> bool:
-        """Whether both sides responded and all endpoints report the same cluster ID."""
+        """Whether both the target and the current etcd responded, and all endpoints report the same cluster ID."""
         return (
             bool(self.target_ids and self.current_ids)
             and len({*self.target_ids.values(), *self.current_ids.values()}) == 1
@@ -114,8 +116,9 @@ def check_switch(
 def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFiles, prober: EtcdProber) -> None:
     """Raise `RefusedError` unless the original endpoints lead to the etcd cluster that the API server uses now.
 
-    The other API servers keep using the current etcd, and they cannot all switch at once. Each side is probed with the
-    certificate that its own flags name. Raises the same errors as `check_switch`.
+    `desired` is the static pod with the flags from before the binding. The other API servers keep using the current
+    etcd, and they cannot all switch at once. Each etcd is contacted with the certificate that the flags of its pod
+    name. Raises the same errors as `check_switch`.
     """
     original = storage_config_with_tls(task, desired, files)
     current = storage_config_with_tls(task, pod, files)
@@ -154,7 +157,7 @@ def _is_already_bound(task: Task, pod: Manifest, servers: Collection[str]) -> bo
     """Return whether this binding already configured the API server for the target etcd.
 
     An unreachable etcd cannot report its cluster ID, and its addresses may have belonged to another cluster. The
-    binding's annotation proves that the binding itself wrote them.
+    binding's annotation proves that the binding itself wrote these addresses.
     """
     bound_by = Pod(pod).annotations.get(BOUND_BY)
     is_ours = bound_by is not None and bound_by == task.annotations.get(BOUND_BY)
@@ -168,7 +171,7 @@ def storage_config(task: Task, pod: Manifest) -> StorageConfig:
 
 
 def storage_config_with_tls(task: Task, pod: Manifest, files: NodeFiles) -> StorageConfig:
-    """Also read the certificate that the pod's flags name, if it uses TLS. Raises `RefusedError`."""
+    """Return `storage_config` with the certificate that the pod's flags name, if any. Raises `RefusedError`."""
     config = storage_config(task, pod)
     if not any(server.startswith("https://") for server in config.servers):
         return config

@@ -71,10 +71,10 @@ class ApiServerMonitor:
         return bool(self._matching_processes(flags, ()))
 
     def kill(self, commands: Collection[Sequence[str]]) -> bool:
-        """Kill the API servers that run one of the commands. Return whether there was one."""
+        """Kill the API servers that run one of the commands. Return whether any was found."""
         pids = find_processes(self.proc, commands)
         for pid in pids:
-            with suppress(OSError):  # It has exited, or a security policy forbids the signal and the kubelet stops it.
+            with suppress(OSError):  # The process has exited, or a security policy leaves it to the kubelet to stop.
                 self.send_signal(pid, signal.SIGKILL)
         return bool(pids)
 

@@ -27,7 +27,8 @@ class ReplacementRecord:
     Attributes:
         desired_digest: Digest of the new manifest.
         rollback_digest: Digest of the manifest that is saved for rollback.
-        replaced_digest: Digest of the old manifest. It differs from `rollback_digest` if it never became ready.
+        replaced_digest: Digest of the old manifest. It differs from `rollback_digest` if the API server never became
+            ready with the old manifest.
         processes: kube-apiserver processes that ran before the replacement.
         files: Previous content of the certificate files by path, or None for a file that did not exist.
         failure: Reason for the rollback. Once it is set, the replacement can only be rolled back.
@@ -63,7 +64,7 @@ class ReplacementStore:
         return saved if saved is not None and digest(saved) == record.rollback_digest else None
 
     def begin(self, record: ReplacementRecord, manifest: bytes) -> None:
-        """Save the rollback manifest, then the record, which is useless without it."""
+        """Save the rollback manifest first, then the record that refers to it."""
         self.files.write(SAVED_MANIFEST_PATH, manifest)
         self.write(record)
 

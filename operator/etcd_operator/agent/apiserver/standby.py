@@ -1,8 +1,14 @@
-"""Waits for the cutover of a migration, then switches the node's API server. It can safely be killed at any point.
+"""Waits until a migration has moved the cluster's data to a new etcd, then switches the node's API server to that etcd.
 
-A fenced cluster cannot deliver an instruction, so the agent watches the two etcd clusters instead. It switches once the
-target has this cluster's data and no fence, and the source still has the fence of this attempt. It never switches back,
-because the source lacks the writes that the target has accepted since.
+A migration blocks writes to the old etcd (the source) with an alarm, the fence (see `core.etcd.fence`). It copies the
+data, including the fence, to the new etcd (the target). After verifying the copy, it disarms the target's fence. This
+sequence is the cutover.
+
+While the source is fenced, the Kubernetes API is read-only, so the operator cannot tell the agent when to switch. The
+agent polls both etcd clusters instead. It switches once the target has this cluster's data and no fence, and the source
+still has the fence named in the task. It never switches back, because the source lacks the target's later writes.
+
+The agent can safely be killed at any point.
 """
 
 import itertools
@@ -27,17 +33,18 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.fence import fence_alarm, is_fence
 from etcd_operator.core.kube.names import GROUP, Manifest
 
-#: Half of this adds to the downtime on average. While the target is unreachable, each poll costs a new connection.
+#: Interval for polling the target. On average, half of it adds to the downtime. While the target is unreachable, each
+#: poll opens a new connection.
 POLL_SECONDS = 0.2
 #: Listing alarms is a Raft proposal, so the source is polled less often.
 SOURCE_POLL_SECONDS = 1.0
-#: How long the first checks are repeated. A single lost packet must not abort the migration.
+#: How long the initial checks retry an unreachable endpoint. A single lost packet must not abort the migration.
 CHECK_RETRY_SECONDS = 10.0
-#: The kubelet starts a changed static pod only after it has cleaned up the old one. It checks that at once, and next
-#: after 10 to 15 seconds (allowPodStart in pkg/kubelet/pod_workers.go). Another change of the manifest makes it check
-#: again. The agent makes that change after this delay, in which the cleanup normally finishes.
+#: The kubelet starts a changed static pod only after it has cleaned up the old one. If the cleanup is unfinished, it
+#: checks again only after 10 to 15 seconds (allowPodStart in pkg/kubelet/pod_workers.go), or when the manifest changes.
+#: The agent therefore changes the manifest a second time after this delay, in which the cleanup normally finishes.
 KUBELET_CLEANUP_SECONDS = 3.0
-#: The annotation that makes that change. Its value is the fence ID.
+#: The annotation that the agent adds for the second change of the manifest. Its value is the fence ID.
 RESTART_ANNOTATION = f"{GROUP}/restarted-for-migration"
 #: Starts every value that the API server encrypts (k8s.io/apiserver, pkg/server/options/encryptionconfig).
 _ENCRYPTED_PREFIX = b"k8s:enc:"
@@ -77,7 +84,7 @@ class StandbySwitch(Switch):
         if problem := self._wait(node.desired, exclude=()):
             message = (
                 f"The API server was not ready within {self.task.ready_timeout_seconds:.0f} seconds. {problem.message}"
-                " The change was not rolled back, because the previous etcd is fenced."
+                " The change was not rolled back, because the migration has made the previous etcd read-only."
             )
             return Result(result="Applied", reason=Reason.API_SERVER_NOT_READY, message=message)
         return Result(result="Applied", message=self._ready_message(node.desired))
@@ -104,7 +111,7 @@ class StandbySwitch(Switch):
         return record
 
     def _check_both_clusters(self, source: StorageConfig, target: StorageConfig) -> tuple[str, ...]:
-        """Try every request of the wait, and return the client URLs of the source. Raises `RefusedError`."""
+        """Test the requests that `_wait_for_cutover` needs. Return the source's client URLs. Raises `RefusedError`."""
         check_standby(self.task, self.cutover, source=source, target=target, prober=self.prober)
         try:
             self.etcd.alarms(target.endpoints[0])
@@ -138,7 +145,7 @@ class StandbySwitch(Switch):
             self.watch.sleep(POLL_SECONDS)
 
     def _poll_fence(self, source: StorageConfig) -> Iterator[bool]:
-        """Yield whether the source showed the fence at the last poll. Each item costs at most one request.
+        """Yield whether the source had the fence at the last poll. Each iteration sends at most one request.
 
         The polling continues after a success, because a load balancer drops fenced members only after some time.
         """
@@ -160,7 +167,8 @@ class StandbySwitch(Switch):
     def _is_open(self, target: StorageConfig, server: str) -> bool:
         """Return whether the target has this cluster's data and no fence. Raises `EtcdError`.
 
-        The data is read twice. An abort can replace the fenced copy with an open, empty cluster between two requests.
+        The data is checked before and after the alarms. Between two requests, an aborted migration can replace the
+        fenced copy with an empty cluster that has no fence.
         """
         return (
             self._has_data(target, server)
@@ -173,21 +181,24 @@ class StandbySwitch(Switch):
         return value is not None and (self.cutover.cluster_uid.encode() in value or value.startswith(_ENCRYPTED_PREFIX))
 
     def _find_source_problem(self, source: StorageConfig) -> str:
-        """Return "" if the source has the fence of this attempt. Any member can confirm that."""
+        """Return "" if the source has the task's fence, or else the problem. One member's response is enough."""
         for server in source.servers:
             try:
                 if self._has_fence(source, server):
                     return ""
             except EtcdError:
                 continue
-            return "The previous etcd does not have the fence of this migration, so it may have newer data."
-        return "No member of the previous etcd responds, so the agent cannot confirm that it is fenced."
+            return (
+                "The previous etcd does not have the fence (the alarm with which this migration blocks writes),"
+                " so it may have newer data."
+            )
+        return "No member of the previous etcd responds, so the agent cannot confirm that writes to it are blocked."
 
     def _end_old_api_server(self, old_pods: list[Manifest], desired: Manifest) -> None:
         """Kill the old process, and have the kubelet start the new one without its usual delay.
 
-        The old process serves stale reads, and open watches would delay a graceful shutdown by 30 seconds. It is killed
-        repeatedly, because the kubelet restarts it if it has not read the new manifest yet.
+        The old process serves stale reads, and open watches would delay a graceful shutdown by 30 seconds. The process
+        is killed repeatedly, because the kubelet keeps restarting it until the kubelet has read the new manifest.
         """
         commands = [static_pod.command(pod, self.task.container) for pod in old_pods]
         commands = [command for command in commands if command != static_pod.command(desired, self.task.container)]

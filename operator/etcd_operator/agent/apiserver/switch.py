@@ -1,8 +1,9 @@
 """Switches a node's API server to another etcd. The process can safely be killed at any point.
 
-The manifest is replaced atomically, after the certificate files and the rollback data are on disk. The next run detects
-an interrupted replacement from the stored record. It undoes the replacement if the old manifest is still in place, and
-continues it if the new one is.
+The static pod manifest is replaced atomically, after the certificate files and the rollback data are on disk. If the
+API server does not become ready, the old manifest is restored. The agent's next run detects an interrupted replacement
+from the `ReplacementRecord`. That run undoes the replacement if the old manifest is still in place, and continues the
+replacement if the new manifest is in place.
 """
 
 from collections.abc import Collection, Mapping
@@ -186,7 +187,7 @@ class Switch:
     def _replace(self, node: NodeState, paths: Mapping[str, bytes]) -> ReplacementRecord:
         """Write the rollback data, then the certificate files, then the desired manifest.
 
-        If the current manifest never became ready, its predecessor remains the rollback target.
+        If the API server never became ready with the current manifest, a rollback restores the manifest before that.
         """
         text, earlier = static_pod.write(node.desired), node.pending
         previous = self._records.rollback_manifest(earlier) if earlier else None
@@ -250,8 +251,8 @@ class Switch:
         if text is None:
             message = f"{failure} Cannot roll back, because the saved manifest is missing or was modified."
             return Result(result="Unchanged", reason=Reason.API_SERVER_NOT_READY, message=message)
-        # The original process is acceptable too, because the kubelet may have missed both manifest changes.
         self._records.write(record)
+        # The original process may count as ready too, because the kubelet may have missed both manifest changes.
         failed_processes = self.watch.running() - record.processes
         self._write_files(record.files)
         self.files.write(STATIC_POD_PATH, text, mode=None)

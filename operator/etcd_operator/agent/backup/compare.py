@@ -1,4 +1,4 @@
-"""Verify a test restore against its manifest.
+"""Compare the keys of a test restore with the backup's manifest, the metadata file that is stored with the backup.
 
 An etcd in the same pod serves the downloaded snapshot on the loopback address, with its original revisions.
 A mismatch is recorded in the manifest, which prevents restores of the backup.

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from etcd_operator.core.etcd.model import AlarmKind, MemberProbe, hex_id
 
-#: A member that is further behind the most advanced member ranks lower.
+#: A member ranks lower if it is more than this many Raft entries behind the most advanced member.
 MAX_SOURCE_LAG_ENTRIES = 1000
 
 

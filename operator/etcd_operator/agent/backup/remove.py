@@ -1,7 +1,7 @@
 """Delete a backup from its store.
 
-A backup with the same name that another EtcdBackup wrote is left alone. The manifest is deleted first, because data
-without a manifest does not count as a backup.
+A backup with the same name that another EtcdBackup wrote is left alone. The backup's manifest (its metadata file) is
+deleted first, because data without a manifest does not count as a backup.
 """
 
 import os
@@ -14,12 +14,15 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data
 
 
 async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any]:
-    """Delete the objects with the ID `backup`. "deleted" is false if another ID has the name. Raises `AgentError`."""
+    """Delete the stored objects that the EtcdBackup with the UID `backup` wrote. Raises `AgentError`.
+
+    In the result, "deleted" is false if the stored backup `name` belongs to another EtcdBackup.
+    """
     manifest = await stored_manifest(store, name)
     is_ours = manifest is None or manifest.backup == backup
     if manifest is not None and is_ours:
         await store.delete(manifest_name(name))
-    for encrypted in (False, True):  # An incomplete backup has no manifest that says which object exists.
+    for encrypted in (False, True):  # An incomplete backup has no manifest that says whether it is encrypted.
         await store.delete(data_name(name, backup, encrypted=encrypted))
     return {"deleted": is_ours}
 

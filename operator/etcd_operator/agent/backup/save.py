@@ -1,7 +1,8 @@
 """Take a backup.
 
 Environment variables hold the store (see `core.backup.store_access`) and the task as JSON. The snapshot streams to the
-store with constant memory and no temporary file. A rerun keeps a complete backup and restarts an incomplete one.
+store with constant memory and no temporary file. The manifest, a metadata file, is written last and marks the backup as
+complete. A rerun keeps a complete backup and restarts an incomplete one.
 """
 
 import asyncio
@@ -54,11 +55,12 @@ class Task:
     lookup_only: bool = False
     #: The age public keys to encrypt for. Empty for no encryption.
     recipients: Sequence[str] = ()
-    #: For an unencrypted safety snapshot: the name of the backup that is about to be restored from the same store.
+    #: Set for an unencrypted safety snapshot, which saves the current data before a restore. It names the backup that
+    #: is about to be restored from the same store.
     restore_source: str = ""
 
     def owns(self, manifest: BackupManifest) -> bool:
-        """Return whether this EtcdBackup, or an earlier object that it recreates, wrote the stored backup.
+        """Return whether this EtcdBackup, or an earlier EtcdBackup of the same name, wrote the stored backup.
 
         Names alone prove nothing, because Kubernetes clusters can share a store. The etcd cluster ID alone proves
         nothing either, because a copy of the volumes in another namespace has the same ID.
@@ -122,7 +124,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     """Ensure that the backup exists in the store, and return its manifest. Raises `AgentError`."""
     if existing := await stored_manifest(store, task.name):
         result = _reuse_existing(task, existing)
-        # The earlier object may have reported damage, and its status is lost.
+        # Verify again: the earlier EtcdBackup may have reported damage in its status, which is lost.
         if task.verify != "None" and (task.lookup_only or existing.backup != task.backup):
             await _verify_stored(store, existing, progress)
         return result
@@ -171,9 +173,10 @@ async def store_snapshot(
 
 
 async def _check_source_unencrypted(store: BackupStore, name: str) -> None:
-    """Keep plain text out of a store with encrypted backups. Raises `AgentError`.
+    """Raise `AgentError` if backup `name` is encrypted, so that no unencrypted snapshot is stored next to it.
 
-    The manifest's recipients are not used instead, because anyone who can write to the store could add a key.
+    Encrypting for the recipients in that backup's manifest would be unsafe, because anyone who can write to the store
+    could add their own key there.
     """
     try:
         source = await stored_manifest(store, name)

@@ -23,7 +23,7 @@ from etcd_operator.core.helper.protocol import ErrorCode
 #: After this time, the snapshot is taken without quorum, because it may be the last chance to save the data.
 QUORUM_WAIT_SECONDS = 20.0
 QUORUM_POLL_SECONDS = 1.0
-#: The snapshot fails if etcd sends no data for this long. It first writes to its disk, which can hang.
+#: The snapshot fails if etcd sends no data for this long. etcd first writes to its disk, which can hang.
 SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
 
 
@@ -139,10 +139,10 @@ async def start_snapshot(
 
 
 async def _hash(client: EtcdClient, endpoint: Endpoint, revision: int, compacted: int) -> KeysHash | None:
-    """Return the hash of all keys at the revision, or None if etcd was compacted up to it.
+    """Return the hash of all keys at the revision, or None if etcd was compacted up to that revision.
 
-    For such a revision, etcd returns a cached hash that starts at the previous compaction. A restored etcd cannot
-    reproduce it (HashByRev in server/storage/mvcc/hash.go).
+    In that case, etcd returns a cached hash that starts at the previous compaction. A restored etcd cannot reproduce
+    the cached hash (HashByRev in server/storage/mvcc/hash.go).
     """
     if compacted >= revision:
         return None

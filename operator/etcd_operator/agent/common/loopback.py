@@ -1,6 +1,7 @@
 """Issues the certificate that a pod-local etcd and its clients share.
 
-The data may have authentication enabled. etcd then takes the user from the common name, so the certificate names
+A helper pod runs a temporary etcd on 127.0.0.1 to test a backup or to copy a data directory. That data may have
+authentication enabled. etcd then takes the user name from the certificate's common name, which is therefore
 `root`. The CA is temporary, and nothing outside the pod trusts it.
 """
 
@@ -10,7 +11,7 @@ from pathlib import Path
 from etcd_operator.core.etcd.model import ROOT_USER
 from etcd_operator.core.pki.issuing import generate_ca, issue
 
-#: Longer than any staging pod or test restore can run.
+#: Longer than any of these helper pods can run.
 LIFETIME = timedelta(days=30)
 
 

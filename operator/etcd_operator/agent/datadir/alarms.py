@@ -1,4 +1,7 @@
-"""Read the alarms in the database of a stopped member (server/storage/schema/alarm.go)."""
+"""Reads the fences in the database of a stopped member (server/storage/schema/alarm.go).
+
+A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
+"""
 
 from pathlib import Path
 
@@ -8,14 +11,15 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.snapshot.bbolt import Database
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 
-#: The fields of etcdserverpb.AlarmMember, which is the key of an entry, and the value of AlarmType.CORRUPT.
+#: etcd stores each alarm as a key that is an encoded etcdserverpb.AlarmMember. These are the numbers of that message's
+#: two fields, and the value of AlarmType.CORRUPT.
 _MEMBER_ID_FIELD, _TYPE_FIELD, _CORRUPT = 1, 2, 2
 
 
 def read_fences(directory: Path) -> list[str]:
     """Return the IDs of the fences in a data directory, in hex. Alarms that exist only in the log are not included.
 
-    An unreadable database has none. That is safe: the operator then neither disarms a fence nor relies on one.
+    The result is empty for a damaged database. That is safe: the operator then neither disarms nor relies on a fence.
     """
     try:
         with (directory / "member" / "snap" / "db").open("rb") as file:

@@ -1,4 +1,4 @@
-"""Delete retained data directories.
+"""Delete old data directories that a member's volume still holds, such as the data from before a restore.
 
 The program shares the volume with a running member and deletes only the listed directories. It never deletes one that
 is in use, which it detects by the lock that etcd holds on its database.

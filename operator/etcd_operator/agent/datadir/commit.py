@@ -1,9 +1,9 @@
 """Mark a member's whole WAL as committed.
 
-This runs before `etcd --force-new-cluster`, which discards entries above the stored commit index. A member learns the
-commit index from the next message and persists it with the next entry. A killed member can therefore have acknowledged
-writes above that index. Committing the whole log keeps them, as a newly elected leader would. Unacknowledged writes may
-be committed too.
+This runs before `etcd --force-new-cluster`, which discards entries above the stored commit index. That index lags:
+a member learns of a commit from a later Raft message, and persists the index only with its next entry. The log of a
+killed member can therefore hold acknowledged writes above that index. Committing the whole log keeps these writes, as a
+newly elected leader would. Unacknowledged writes may be committed too.
 
 The program is safe to kill and rerun. It leaves an unreadable WAL unchanged, so that etcd reports the error.
 """
@@ -72,7 +72,7 @@ def list_wal_segments(directory: Path) -> list[Path]:
 
 
 def read_log(older: Sequence[Path], last: BinaryIO) -> Log:
-    """Read enough of the newest segments to find an entry and a hard state. The last one may have no entry yet."""
+    """Read enough of the newest segments to find an entry and a hard state. The last may have no entry yet."""
     for first in range(len(older), -1, -1):
         log = Log()
         for path in older[first:]:

@@ -128,7 +128,7 @@ class Log:
 
     @property
     def end(self) -> int:
-        """The last index to commit. It precedes an uncommitted removal of this member, which would stop etcd."""
+        """The last index to commit. An uncommitted removal of this member is excluded, because it would stop etcd."""
         return self.removal_index - 1 if self.removal_index > self.state.commit else self.index
 
     def with_all_committed(self) -> HardState:

@@ -1,4 +1,11 @@
-"""Turns the responses of a source into blockers, warnings and the endpoints to use. This module does no I/O."""
+"""Decides from its responses whether an etcd (the source) can be migrated, and through which endpoints.
+
+A blocker is a finding that prevents the migration, and a warning is one that does not. This module does no I/O.
+
+The migration will block writes to the source with an alarm, the fence (see `core.etcd.fence`). Fenced members fail
+their health checks, so a Service or load balancer stops routing to them. Direct URLs, which are a member's own
+addresses, are therefore preferred.
+"""
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -22,7 +29,7 @@ from etcd_operator.core.migration.protocol import (
 Answers = Mapping[str, MemberReport | EtcdError]
 
 OLDEST_SOURCE_MINOR = 4
-#: The name of a pod behind a headless Service has one more label.
+#: Matches SERVICE.NAMESPACE.svc, but not POD.SERVICE.NAMESPACE.svc, the name of a pod behind a headless Service.
 _SERVICE_HOST = re.compile(r"[^.]+\.[^.]+\.svc(\..*)?")
 #: The start of a value that kube-apiserver has encrypted (k8s.io/apiserver/pkg/storage/value).
 _ENCRYPTED_PREFIX = b"k8s:enc:"
@@ -56,7 +63,7 @@ def connection_blocker(task: CheckTask, answers: Answers) -> CheckFinding | None
         return CheckFinding(reason=CheckReason.SOURCE_UNREACHABLE, message=message)
     if len(cluster_ids) > 1:
         examples = " ".join(f"{url} has cluster ID {cluster_id}." for cluster_id, url in cluster_ids.items())
-        message = f"The endpoints belong to different etcd clusters. List only the members of one. {examples}"
+        message = f"The endpoints belong to different etcd clusters. List only the members of one cluster. {examples}"
         return CheckFinding(reason=CheckReason.SEVERAL_CLUSTERS, message=message)
     if task.target_cluster_id in cluster_ids:
         message = "The endpoints belong to the target. Set spec.source.endpoints to the etcd that has the data."
@@ -96,14 +103,17 @@ def read_blocker(error: EtcdError) -> CheckFinding:
         message = "The source rejected the user name or password. Correct the Secret in spec.source.passwordRef."
         return CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=message)
     message = (
-        f"The source requires a user with the role root ({error}). Name a Secret with its password in"
-        " spec.source.passwordRef, or one with its client certificate in spec.source.tlsRef."
+        f"The source requires a user with the role root ({error}). Name a Secret with that user's password in"
+        " spec.source.passwordRef, or a Secret with that user's client certificate in spec.source.tlsRef."
     )
     return CheckFinding(reason=CheckReason.PERMISSION_DENIED, message=message)
 
 
 def advertised_urls(given: Sequence[str], members: MemberList) -> list[str]:
-    """Return the voters' other client URLs. If the user gave only https, credentials never travel in plain text."""
+    """Return the voters' client URLs that are not in `given`.
+
+    If the user gave only https URLs, http URLs are omitted, so that credentials never travel in plain text.
+    """
     schemes = ("https://", "http://") if any(url.startswith("http://") for url in given) else ("https://",)
     urls = (url for member in members.voters for url in member.client_urls)
     return list(dict.fromkeys(url for url in urls if url.startswith(schemes) and url not in given))
@@ -126,9 +136,9 @@ def endpoint_blocker(answers: Answers, members: MemberList, service_urls: Collec
     if not all(url in service_urls for url in _voter_reports(answers, members)):
         return None
     message = (
-        "The source is reachable only through a Service. Fenced members are not ready, so the Service would have no"
-        " endpoints, and the fence could not be lifted. Set spec.source.endpoints to the pods' own addresses, such as"
-        " POD.HEADLESS-SERVICE.NAMESPACE.svc with publishNotReadyAddresses."
+        "The source is reachable only through a Service. The migration blocks writes with an alarm that makes the"
+        " members unready, so it could not reach them to disarm the alarm. Set spec.source.endpoints to the pods' own"
+        " addresses, such as POD.HEADLESS-SERVICE.NAMESPACE.svc with publishNotReadyAddresses."
     )
     return CheckFinding(reason=CheckReason.ONLY_SERVICE_ENDPOINTS, message=message)
 
@@ -139,8 +149,9 @@ def endpoint_warnings(
     """Yield the warnings about addresses that do not respond or may stop responding."""
     if not _direct_urls(answers, members, service_urls) and not endpoint_blocker(answers, members, service_urls):
         message = (
-            "No endpoint is an address that a member advertises. Fenced members fail their health checks. If a Service"
-            " or load balancer then stops forwarding, the fence cannot be lifted. Use the members' own addresses."
+            "No endpoint is an address that a member advertises. The migration blocks writes with an alarm that fails"
+            " the members' health checks. If a Service or load balancer then stops forwarding, the alarm cannot be"
+            " disarmed. List the members' own addresses in spec.source.endpoints."
         )
         yield CheckFinding(reason=CheckReason.NO_DIRECT_ENDPOINT, message=message)
     reached = {report.member_id for report in _voter_reports(answers, members).values()}
@@ -187,16 +198,20 @@ def host_of(url: str) -> str:
 
 
 def host_cluster_blocker() -> CheckFinding:
-    """Return the blocker for a source that stores the check's own pod."""
+    """Return the blocker for a source that is the etcd of the Kubernetes cluster in which this check runs."""
     message = (
         "The source holds the data of the Kubernetes cluster that runs the target. That cluster could not start the"
-        " target's pods while the source is fenced, or after an outage. Create the target in another cluster."
+        " target's pods while the migration blocks writes to the source, or after an outage. Create the target in"
+        " another cluster."
     )
     return CheckFinding(reason=CheckReason.HOST_CLUSTER, message=message)
 
 
 def kubernetes_finding(key: str, stored: bytes | None, uid: str) -> CheckFinding | None:
-    """Compare the stored namespace kube-system with the UID. Protobuf, JSON and CBOR all contain it as text."""
+    """Return a finding unless `stored`, the source's value for the namespace kube-system, has the expected UID.
+
+    The value is not decoded, because protobuf, JSON and CBOR all contain the UID as text.
+    """
     if stored is not None and stored.startswith(_ENCRYPTED_PREFIX):
         message = f"The key {key} is encrypted, so it does not show which Kubernetes cluster the source belongs to."
         return CheckFinding(reason=CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED, message=message)

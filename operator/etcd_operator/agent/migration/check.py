@@ -1,4 +1,7 @@
-"""Inspect the source of a migration. No key, lease, user or alarm changes."""
+"""Inspect the etcd that is to be migrated (the source), without changing any key, lease, user or alarm.
+
+The result has facts such as the source's size, the problems that prevent the migration (blockers), and warnings.
+"""
 
 import asyncio
 import contextlib
@@ -29,7 +32,7 @@ from etcd_operator.core.migration.protocol import (
     SourceFacts,
 )
 
-#: How long the check reads values to measure the rate.
+#: How long the check reads keys, to estimate the time for reading all of them.
 SAMPLE_SECONDS = 2.0
 STATUS_TIMEOUT_SECONDS = 3.0
 LOOKUP_TIMEOUT_SECONDS = 3.0
@@ -49,7 +52,7 @@ async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
         return CheckResult(blockers=(blocker,))
     reports = reports_of(answers)
     errors: list[EtcdError] = []
-    # A lagging member would only time out.
+    # Try the most advanced voter first, because requests to a lagging member would time out.
     for url in sorted(reports, key=lambda url: (reports[url].is_learner, -reports[url].raft_applied_index)):
         try:
             return await _inspect(task, client, credentials, answers, url)
@@ -107,10 +110,10 @@ async def _look_up_names(host: str) -> list[str]:
 async def _inspect(
     task: CheckTask, client: EtcdClient, credentials: Credentials, given_answers: Answers, url: str
 ) -> CheckResult:
-    """Read everything else from the member at `url`. Raises `EtcdError`."""
+    """Collect the facts, blockers and warnings through the member at `url`. Raises `EtcdError`."""
     endpoint, given = credentials.endpoint(url), task.source.endpoints
     alarms = await client.alarms(endpoint, timeout=5.0)  # This proves a quorum. A member list from etcd 3.4 does not.
-    await client.user_names(endpoint)  # Only root may do this, and take a snapshot.
+    await client.user_names(endpoint)  # This proves the role root, which a snapshot requires too.
     members = await client.members(endpoint, linearizable=True)
     answers = {**given_answers, **await _read_statuses(client, credentials, assessment.advertised_urls(given, members))}
     reports = [report for report in reports_of(answers).values() if report.cluster_id == members.cluster_id]
@@ -160,7 +163,7 @@ async def _estimate_read_seconds(client: EtcdClient, endpoint: Endpoint, keys: i
 
 
 async def _stores_pod(client: EtcdClient, endpoint: Endpoint, pod: str) -> bool:
-    """Return whether a key has the pod's name. A kube-apiserver can use any prefix, so this reads all key names."""
+    """Return whether the etcd stores this Pod object. All key names are read, because the key prefix is unknown."""
     suffix = f"/pods/{pod}".encode()
     pages = read_pages(client, endpoint, UNBOUNDED, UNBOUNDED, revision=0, max_keys=MAX_KEYS_PER_PAGE, keys_only=True)
     async for page in pages:

@@ -1,4 +1,4 @@
-"""Runs requests on a member that is up to date, while other members may be down or lagging."""
+"""Sends a migration's etcd requests to a member that is up to date, and fails over if members are down or lagging."""
 
 import asyncio
 import os
@@ -68,7 +68,7 @@ class Cluster:
 
     @classmethod
     def source(cls, client: EtcdClient, connection: Connection, cluster_id: str) -> Self:
-        """Return the cluster with the pinned ID. An address may lead to another one, even to the target."""
+        """Return the source. Other cluster IDs are rejected, since an address can lead elsewhere, as to the target."""
         return cls(client, connection, role="source", accepts=cluster_id.__eq__, timeout_seconds=SOURCE_TIMEOUT_SECONDS)
 
     @classmethod

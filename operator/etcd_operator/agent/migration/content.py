@@ -13,7 +13,7 @@ from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.auth import ROLE_PREFIX, ROOT_ROLE, Permission
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, hex_id
 
-#: As a key, the lowest one. As the end of a range, no limit.
+#: As the start of a range, this is the lowest key. As the end of a range, it means that there is no upper limit.
 UNBOUNDED = b"\0"
 #: Larger pages need fewer requests, but a member holds all values of a page in memory.
 MAX_KEYS_PER_PAGE = 2000
@@ -83,7 +83,7 @@ async def read_leases(client: EtcdClient, endpoint: Endpoint) -> dict[int, int]:
 async def read_accounts(client: EtcdClient, endpoint: Endpoint) -> Accounts:
     """Read the users and roles, except those that an EtcdCluster manages. Raises `EtcdError`.
 
-    If the source is an EtcdCluster, the target's controller replaces those with the users in the target's spec.
+    If the source is an EtcdCluster, the operator replaces its managed users and roles with those in the target's spec.
     """
     role_names = await client.role_names(endpoint)
     managed_roles = {role for role in role_names if role.startswith(ROLE_PREFIX)}

@@ -1,6 +1,8 @@
-"""Fence the source and save its snapshot. The source's downtime starts here.
+"""Block writes to the etcd that is being migrated (the source), and save its snapshot. The downtime starts here.
 
-This program never lifts the fence. A pod that is presumed dead could otherwise lift it after the target has opened.
+Writes are blocked by an alarm, the fence (see `core.etcd.fence`). This program never disarms the fence, even after a
+failure. Otherwise, a pod that is presumed dead could disarm it after the new cluster has started to accept writes, and
+both clusters would accept writes.
 """
 
 import asyncio
@@ -63,7 +65,7 @@ async def _check_writable(store: BackupStore, backup_name: str) -> None:
 
 
 async def _raise_fence(source: Cluster, fence_id: int) -> datetime:
-    """Fence the source, and return the time of the first request, which may be applied although it fails."""
+    """Fence the source. Return the time of the first alarm request, because even a failed one may take effect."""
     request_times: list[datetime] = []
 
     async def attempt(member: CurrentMember) -> None:
@@ -114,8 +116,9 @@ async def _save(
 async def require_fence_in(snapshot: SnapshotSource, fence_id: int) -> AsyncGenerator[Block, None]:
     """Yield `snapshot.chunks`. Raise `EtcdError` if they stall, or at their end if the snapshot lacks the fence.
 
-    A stream has its own connection, which a load balancer can send to a lagging member. etcd stores an alarm as its
-    protobuf encoding (server/storage/schema/alarm.go), so a snapshot with these bytes has every earlier write.
+    The snapshot uses its own connection, which a load balancer can send to a lagging member. A snapshot that contains
+    the fence also contains every earlier write. The fence is found by searching the stream for its protobuf encoding,
+    which is how etcd stores an alarm (server/storage/schema/alarm.go).
     """
     record = rpc.AlarmMember(memberID=fence_id, alarm=rpc.CORRUPT).SerializeToString()
     is_found = record in snapshot.first

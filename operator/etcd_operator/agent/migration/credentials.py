@@ -1,4 +1,4 @@
-"""Reads the mounted Secrets of a `Connection`. No message contains their content."""
+"""Reads a migration's etcd certificate and password from mounted Secrets. Errors never quote the Secrets' content."""
 
 import os
 import ssl

@@ -1,4 +1,7 @@
-"""Confirms that the source has not changed since it was fenced."""
+"""Checks the alarms of the etcd that is being migrated (the source), and that its data has not changed since the copy.
+
+A fence is the alarm that a migration raises to block writes (see `core.etcd.fence`).
+"""
 
 from collections.abc import Sequence
 
@@ -21,8 +24,9 @@ def alarm_blocker(alarms: Sequence[Alarm]) -> CheckFinding | None:
         return CheckFinding(reason=CheckReason.SOURCE_ALARM, message=message)
     if alarms:
         message = (
-            f"Another migration has fenced the source (CORRUPT alarm for member {hex_id(alarms[0].member_id)})."
-            " If that migration has opened its target, the source is out of date: use that target instead."
+            "Another migration has blocked writes to the source"
+            f" (CORRUPT alarm for member {hex_id(alarms[0].member_id)})."
+            " If the target of that migration accepts writes, the source is out of date: use that target instead."
             " Otherwise, cancel that migration."
         )
         return CheckFinding(reason=CheckReason.ALREADY_FENCED, message=message)
@@ -36,7 +40,7 @@ def require_no_other_alarm(member: CurrentMember, fence_id: int) -> None:
 
 
 async def is_fenced(client: EtcdClient, member: CurrentMember, fence_id: int) -> bool:
-    """Return whether the cluster has this fence, and the fence has its effect. Raises `EtcdError`."""
+    """Return whether the cluster has this fence, and really rejects writes. Raises `EtcdError`."""
     return fence_alarm(fence_id) in member.alarms and await client.is_write_blocked(member.endpoint)
 
 
@@ -49,6 +53,6 @@ async def confirm_source(client: EtcdClient, member: CurrentMember, fence_id: in
     if member.revision != revision:
         message = (
             f"The source is at revision {member.revision}, but the copy is at revision {revision}."
-            " The fence was lifted in between. The copy cannot be used."
+            " The source accepted writes after the copy was taken. The copy cannot be used."
         )
         raise AgentError(ErrorCode.SOURCE_CHANGED, message, retryable=False)

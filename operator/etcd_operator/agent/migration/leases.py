@@ -1,7 +1,8 @@
-"""Renew leases on the target for clients that still renew them on the source.
+"""Renew leases on a migration's new etcd (the target) for clients that still renew them on the old etcd (the source).
 
-A fenced source keeps renewing leases, so a client that has not moved yet believes that it holds its locks. If such a
-lease expired on the target, another client could take the same lock there.
+A migration blocks writes with an alarm, the fence (see `core.etcd.fence`). The source still renews leases while it is
+fenced, so a client that has not moved yet believes that it holds its locks. If that client's lease expired on the
+target, another client could take the same lock there.
 """
 
 import asyncio
@@ -20,7 +21,7 @@ from etcd_operator.core.migration.protocol import LEASE_RENEWAL_SECONDS, LeasesT
 
 #: etcd's shortest TTL is 2 seconds with the default election timeout.
 POLL_SECONDS = 0.3
-#: Leases with a short TTL go first, and must not wait for thousands of others.
+#: Each batch takes the leases with the shortest TTL. The limit keeps them from waiting for thousands of other renewals.
 MAX_RENEWALS_PER_ROUND = 512
 
 
@@ -35,7 +36,10 @@ class _Lease:
 
 
 async def keep_leases(task: LeasesTask, client: EtcdClient) -> None:
-    """Return when no lease is alive on the source, or the time after the opening is up. Raises `AgentError`."""
+    """Renew the leases until none is alive on the source. Raises `AgentError`.
+
+    The renewals end at the latest `LEASE_RENEWAL_SECONDS` after the target starts to accept writes.
+    """
     source = Cluster.source(client, task.source, task.source_cluster_id)
     target = Cluster.restored_target(client, task.target, task.empty_target_cluster_id)
     leases: dict[int, _Lease] = {}
@@ -92,7 +96,7 @@ async def keep_leases(task: LeasesTask, client: EtcdClient) -> None:
 
 
 async def _renew(client: EtcdClient, member: CurrentMember, lease: _Lease) -> None:
-    # The renewal of an expired lease would block until the fence is lifted.
+    # The renewal of an expired lease would block until the target's fence is disarmed.
     if (await client.lease_time(member.endpoint, lease.id)).remaining_seconds < 0:
         print(f"Lease {hex_id(lease.id)} has expired or was revoked on the target.")
     else:

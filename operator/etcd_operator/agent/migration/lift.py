@@ -1,4 +1,8 @@
-"""Lift one migration's fence from the source. Other alarms stay, unlike with `etcdctl alarm disarm`."""
+"""Let the source of a migration accept writes again, by disarming the migration's fence.
+
+The fence is the alarm that the migration raised to block writes (see `core.etcd.fence`). Unlike `etcdctl alarm disarm`,
+this program leaves all other alarms in place.
+"""
 
 import asyncio
 import contextlib
@@ -25,8 +29,9 @@ async def lift(task: LiftTask, client: EtcdClient) -> None:
             await source.read_member(url)
 
     await source.run(disarm)
-    # A slow member may still hold a fence request that timed out. Its response to a later request shows that it has
-    # passed that request on. The source already accepts writes while this waits for members that are down.
+    # An earlier request to raise the fence may have timed out but still be queued on a slow member. Once that member
+    # answers a newer request, it has forwarded the old one, so the second disarm is final. Waiting for members that are
+    # down adds no downtime, because the source already accepts writes.
     await asyncio.gather(*map(wait_for_member, source.endpoints))
     await source.run(disarm)
 

@@ -1,5 +1,6 @@
-"""Prove that the target equals the source.
+"""Prove that a migration's new etcd (the target) has the same data as the old etcd (the source).
 
+Both clusters must reject writes throughout, because both have the migration's alarm, the fence (see `core.etcd.fence`).
 The source's keys are read while the target is being restored, so that only reading the target adds to the downtime.
 """
 
@@ -16,12 +17,12 @@ from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.migration.protocol import VerifyResult, VerifyTask
 
-#: How often the source's fence is confirmed in the meantime.
+#: During the verification, the source is checked at this interval to confirm that it still rejects writes.
 FENCE_POLL_SECONDS = 1.0
 
 
 async def verify(task: VerifyTask, client: EtcdClient) -> VerifyResult:
-    """Wait for the copy and return the proof. Raises `AgentError`."""
+    """Wait until the target is restored, compare it with the source, and return the result. Raises `AgentError`."""
     source = Cluster.source(client, task.source, task.source_cluster_id)
     target = Cluster.restored_target(client, task.target, task.empty_target_cluster_id)
     return await first_of(_watch_source(task, source), _compare(task, source, target))
@@ -66,7 +67,7 @@ async def _compare(task: VerifyTask, source: Cluster, target: Cluster) -> Verify
         if member.cluster_id != target_cluster_id:
             raise _differs("The target was restored again during the verification.")
 
-    # A lifted fence explains a difference, so it is reported first.
+    # Check the fences before reporting a difference, because a disarmed fence would be its cause.
     await target.run(confirm_same_target)
     await _confirm_source(task, source)
     if difference:
@@ -86,7 +87,7 @@ async def _confirm_target(task: VerifyTask, client: EtcdClient, member: CurrentM
         message = f"The target's address {member.url} leads to the source."
         raise AgentError(ErrorCode.WRONG_CLUSTER, message, retryable=False)
     if not await is_fenced(client, member, task.fence_id):
-        message = "The target accepts writes, although the migration has not opened it."
+        message = "The target accepts writes, although it must reject them until the copy is verified."
         raise AgentError(ErrorCode.TARGET_NOT_FENCED, message, retryable=False)
     if other := next((alarm for alarm in member.alarms if alarm != fence_alarm(task.fence_id)), None):
         raise _differs(f"The target has an additional {other.kind} alarm.")

@@ -1,1 +1,1 @@
-"""Downloads a backup and stages it on a member's volume."""
+"""Downloads a backup and prepares a new data directory from it on a member's volume."""

@@ -1,8 +1,9 @@
 """Download a backup.
 
-Environment variables name the store and the backup (see `core.backup.store_access`). The snapshot appears in
-the format of `etcdctl snapshot save`, only after it is verified against the manifest. It is not fsynced, because it is
-used immediately and the work restarts after a node crash. The termination message contains the manifest.
+Environment variables name the store and the backup (see `core.backup.store_access`). The resulting file has the format
+of `etcdctl snapshot save`. It gets its final name only after it is verified against the backup's manifest (its metadata
+file). The file is not fsynced, because it is used immediately and the work restarts after a node crash. The termination
+message contains the manifest.
 """
 
 import asyncio
@@ -20,8 +21,8 @@ from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_m
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, ErrorCode
 
-#: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods below it
-#: (imagefs.available<15%). An eviction does not count as an attempt, so this pod would repeat it on the next node.
+#: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods if less is free
+#: (imagefs.available<15%). An eviction does not count as a failed attempt, so the Job would fill node after node.
 MIN_FREE_DISK_FRACTION = 0.15
 
 
@@ -65,6 +66,6 @@ async def main(path: Path) -> dict[str, Any]:
     try:
         return await fetch(store, name, path)
     except AgentError as error:
-        # A permanent failure of the Job means that the backup is unusable. A wrong key does not show that.
+        # A permanent failure of the Job marks the backup as unusable. A missing or wrong key is no proof of that.
         error.retryable |= error.code is ErrorCode.DECRYPTION_KEY_MISSING
         raise

@@ -10,7 +10,7 @@ from typing import BinaryIO
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.helper.protocol import ErrorCode
 
-#: Unwritten pages count toward the container's memory limit, so each block is synced.
+#: Dirty pages count toward the container's memory limit, so each block is synced.
 _BLOCK_BYTES = 16 << 20
 
 
@@ -34,7 +34,7 @@ def main(path: Path, size: int, sha256: str) -> None:
 
 
 def _copy(source: BinaryIO, target: BinaryIO, size: int) -> str:
-    """Return the SHA-256 digest. The size ends the copy, because some proxies do not pass on the end of the input."""
+    """Copy `size` bytes and return their SHA-256. Do not wait for EOF, because some proxies do not forward it."""
     digest = hashlib.sha256()
     while remaining_bytes := size - target.tell():
         block = source.read(min(remaining_bytes, _BLOCK_BYTES))

@@ -1,9 +1,10 @@
 """Server and client that relay a backup from a volume to other nodes.
 
-Most volumes can be mounted on only one node, but members run on several. The read-only server offers the manifest and
-data of one backup, or one snapshot file. It requires a token, and the peer certificate if the members use TLS. The
-client verifies the data, as for any store. An encrypted backup stays encrypted, so the server has no private key.
-Environment variables configure both sides.
+Most volumes can be mounted on only one node, but members run on several. One pod, the relay, therefore mounts the
+backup volume and serves it read-only over HTTP. It offers the manifest and data of one backup, or one snapshot file. It
+requires a token, and the etcd peer certificate if the members use TLS. The client verifies the data, as for any store.
+An encrypted backup stays encrypted, so the server needs no decryption key. Environment variables configure both the
+server and the client.
 """
 
 import asyncio
@@ -40,7 +41,7 @@ _REJECTED = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.EACCES)
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Relay:
-    """Connection settings for both sides of a relay. For the client, it implements `Readable`.
+    """Connection settings for the relay's server and client. For the client, it implements `Readable`.
 
     `certificate` is the directory with the peer certificate, or "" without TLS. `host` is a name in that certificate.
     """

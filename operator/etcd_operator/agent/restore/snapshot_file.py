@@ -1,4 +1,4 @@
-"""Import a snapshot that has no manifest, because another tool wrote it.
+"""Import a snapshot that another tool wrote. Unlike the operator's backups, it has no manifest (metadata file).
 
 The file is downloaded before it is unpacked, because a zip archive is read from its end. Its digest is therefore
 verified before it is decompressed. The download is deleted before etcdutl runs, so it needs no additional space.
@@ -22,7 +22,7 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.formats import detect_format, unpack_database
 from etcd_operator.core.snapshot.space import required_bytes
 
-#: `spec.from` of an EtcdRestore is immutable.
+#: Messages ask for a new EtcdRestore, because `spec.from` of the existing one is immutable.
 _WHERE = "in a new EtcdRestore or, for a new cluster, in spec.bootstrap.from.location of the EtcdCluster"
 _OPT_IN = f" To accept the copy, set snapshot.path and snapshot.allowMissingChecksum: true {_WHERE}."
 
@@ -56,7 +56,7 @@ async def import_snapshot(
 
 
 async def _download(store: Readable, name: str, path: Path) -> str:
-    """Download the file and return its SHA-256. Stop as soon as it turns out to be no snapshot, or too large."""
+    """Download the file and return its SHA-256. Stop early if the file is not a snapshot or is too large."""
     sha256, size, head = hashlib.sha256(), 0, b""
     with path.open("wb") as file:
         async with contextlib.aclosing(store.read(name)) as parts:

@@ -1,7 +1,8 @@
-"""Stage restored data on a member's volume.
+"""Prepare (stage) a new data directory with restored data on a member's volume.
 
-The member keeps serving from another directory. The data is built in `NAME.staging` and moves to NAME when complete.
-Leftovers of an earlier attempt are deleted first.
+The member keeps serving from its current directory meanwhile. The data is built in `NAME.staging` and moves to NAME,
+the ID of the new directory, when complete. Leftovers of an earlier attempt are deleted first. `download_snapshot` or
+`prepare_copy` runs before the container that restores the snapshot with etcdutl, and `finish` runs after it.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 
 
 def prepare(volume: Path, name: str) -> Path:
-    """Delete leftovers and return an empty working directory. Raises `AgentError` if etcd is using them."""
+    """Delete leftovers and return an empty working directory. Raises `AgentError` if etcd uses a leftover."""
     check_directory_id(name)
     folder = volume / f"{name}{STAGING_SUFFIX}"
     for leftover in (volume / name, folder):
@@ -41,9 +42,9 @@ def prepare(volume: Path, name: str) -> Path:
 
 
 def prepare_copy(volume: Path, name: str, source: str) -> None:
-    """Prepare to copy the retained directory `source`. Raises `AgentError` if it is missing or does not fit.
+    """Prepare to copy the old data directory `source`. Raises `AgentError` if it is missing or does not fit.
 
-    This commits the source's WAL, and issues a certificate for the etcd that serves it during the copy.
+    This marks the WAL of `source` as committed, and issues a certificate for the temporary etcd that serves the data.
     """
     folder = prepare(volume, name)
     check_directory_id(source)
@@ -58,8 +59,8 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
 async def download_snapshot(volume: Path, name: str, max_revision: int | None, quota_bytes: int) -> dict[str, Any]:
     """Download a backup or a snapshot file to the volume, and return its manifest. Raises `AgentError`.
 
-    A snapshot above `max_revision` is not restored. The operator recomputes the revision bump from the returned
-    manifest and replaces the pod.
+    A snapshot above `max_revision` is not restored, because the pod's `etcdutl --bump-revision` value was computed for
+    at most that revision. The operator recomputes the value from the returned manifest and replaces the pod.
     """
     path = prepare(volume, name) / "snapshot.db"
     store, backup = open_source(os.environ), os.environ[NAME_VARIABLE]
@@ -102,7 +103,8 @@ def _check_backup(path: Path, quota_bytes: int) -> dict[str, Any]:
 def finish(volume: Path, name: str) -> dict[str, Any]:
     """Flush the staged directory to disk, move it to its final name, and return the IDs of the fences in it.
 
-    The snapshot is deleted first, so that its dirty pages are never written.
+    A fence is an alarm that a migration raises to block writes (see `core.etcd.fence`). The snapshot is deleted first,
+    so that its dirty pages are never written.
     """
     folder, target = volume / f"{name}{STAGING_SUFFIX}", volume / name
     (folder / "snapshot.db").unlink()

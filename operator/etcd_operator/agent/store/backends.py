@@ -24,7 +24,7 @@ from etcd_operator.core.helper.protocol import STORE_VARIABLE
 #: S3 allows 10,000 parts of at least 5 MiB. That gives about 60 GiB, far more than an etcd database.
 UPLOAD_PART_BYTES = 6 * 1024 * 1024
 READ_CHUNK_BYTES = 4 * 1024 * 1024
-#: Memory holds one more part than this: the one being produced or consumed.
+#: Memory holds one part for each request, plus the part that is being produced or consumed.
 MAX_CONCURRENT_REQUESTS = 2
 #: Size limit for objects that `get` reads into memory.
 MAX_SMALL_OBJECT_BYTES = 1024 * 1024
@@ -114,7 +114,7 @@ class Bucket:
         """Read ahead with range requests, each of which is retried separately."""
         path = self._prefix + name
         with translate_store_errors(path):
-            # The response to HEAD has no body that explains an error. The content of this response is discarded.
+            # Get the size with GET, because a response to HEAD has no body that explains an error.
             size = (await obstore.get_async(self._store, path)).meta["size"]
         pending: list[asyncio.Task[bytes]] = []
         try:
@@ -186,7 +186,7 @@ class Folder:
                 partial.replace(path)
                 sync_path(self._folder)
         finally:
-            with suppress(OSError):  # On a read-only volume, this would hide the error of the write.
+            with suppress(OSError):  # On a read-only volume, a failed unlink would hide the error of the write.
                 partial.unlink()
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:

@@ -1,4 +1,4 @@
-"""Encrypts and decrypts a stream with age, and reads the identities that are mounted in the container."""
+"""Encrypts and decrypts a stream with age, and reads the private keys (age identities) mounted in the container."""
 
 import io
 import json
@@ -23,9 +23,9 @@ class CipherError(Exception):
 class Cipher:
     """Passes chunks to a pyrage function that reads one file and writes another. Memory holds about one chunk.
 
-    The function runs in a thread, which takes turns with the caller. It reads and writes only memory, because pyrage
-    ignores some write errors and replaces the type of read errors. An unfinished cipher keeps its idle thread until the
-    process exits.
+    The function runs in a thread, but only while the caller is blocked in a method of this class. The function reads
+    and writes only memory, because pyrage ignores some write errors and replaces the type of read errors. An unfinished
+    cipher keeps its idle thread until the process exits.
     """
 
     def __init__(self, function: Callable[[Any, Any, Sequence[Any]], None], keys: Sequence[Any]) -> None:

@@ -10,7 +10,7 @@ from obstore.exceptions import BaseError
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.helper.protocol import ErrorCode
 
-_NO_CREDENTIALS = "The store has no credentials, and the pod has no cloud identity. Configure one of them."
+_NO_CREDENTIALS = "No credentials are set for the store, and the pod has no cloud identity. Configure one of them."
 #: Messages by substring of the error. The first match wins. Other codes are reported with the server's message.
 _KNOWN_ERRORS = {
     "<Code>NoSuchBucket<": "The bucket does not exist. Create it, or correct its name.",

@@ -1,4 +1,4 @@
-"""Streams a backup from its store, unpacking it and verifying it against its manifest."""
+"""Streams a backup from its store, unpacking it and verifying it against its manifest (its metadata file)."""
 
 import asyncio
 import contextlib
@@ -40,7 +40,7 @@ async def read_stored_snapshot(
 ) -> AsyncGenerator[bytes, None]:
     """Yield the snapshot in chunks. The data is valid only if the iteration ends without `DamagedError`.
 
-    An encrypted backup requires identities in the environment. Raises `AgentError` if none of them matches.
+    An encrypted backup requires mounted private keys (see `decryptor`). Raises `AgentError` if no key matches.
     """
     unpacker = Unpacker(decryptor(manifest, os.environ))
 

@@ -19,7 +19,7 @@ else:
 
 #: The fastest levels keep up with etcd. Each higher level is about 20% slower and saves only a few percent.
 ZSTD_LEVEL: Final = 1
-#: The database size is a multiple of this value, so the remainder is the checksum.
+#: The database size is a multiple of this value. A complete snapshot is longer by exactly the checksum.
 _PAGE_BYTES: Final = 512
 _CHECKSUM_BYTES: Final = 32
 #: Limits the decompression window to 8 MiB, which bounds memory use for any input.

@@ -158,7 +158,7 @@ class ClientAccess(ApiModel):
     permissions: Annotated[tuple[KeyPermission, ...], Field(max_length=16, json_schema_extra=_BY_PREFIX)] | None = None
     """Keys that the client may use while spec.accessControl.enabled is true. The field is then required.
 
-    With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Taking away
+    With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Removing
     read access causes a rolling restart, which ends the client's open watches.
     """
 
@@ -202,9 +202,9 @@ class AccessControlStatus(ApiModel):
     """Observed state of etcd's users and roles."""
 
     phase: AccessControlPhase
-    """Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a rolling restart is ending older
-    watches. Enforced: etcd matches the spec, except for refused users. Disabling: spec.accessControl.enabled was set to
-    false. Unknown: etcd's users cannot be read.
+    """Pending: etcd differs from the spec. Revoking: etcd matches the spec, and a rolling restart is ending watches
+    that were opened with earlier permissions. Enforced: etcd matches the spec, except for refused users. Disabling:
+    spec.accessControl.enabled was set to false. Unknown: etcd's users cannot be read.
     """
     authentication_enabled: bool | None = None
     """Whether authentication is enabled in etcd. Omitted if unknown."""
@@ -247,5 +247,5 @@ class AccessSpec(ApiModel):
     """
     backups_to: _PEERS = ()
     """Destinations that backup and restore pods may connect to: the object store, and the service that issues its
-    credentials. The pods of an EtcdMigration need its source here. If empty, all destinations are allowed.
+    credentials. For an EtcdMigration, also list its source etcd. If empty, all destinations are allowed.
     """

@@ -22,7 +22,7 @@ class MaintenanceWindow(ApiModel):
     schedule: CronExpression
     """When the window opens, as a cron expression such as "0 2 * * 6" for Saturdays at 02:00."""
     duration: Annotated[Duration, min_duration("1m", "2h")] = Duration("1h")
-    """How long the window stays open. A member that has started finishes after the window closes."""
+    """How long the window stays open. If it closes while a member is being defragmented, that member finishes."""
     time_zone: TimeZone = "UTC"
     """IANA name of the time zone for the schedule, such as Europe/Berlin."""
 
@@ -37,20 +37,24 @@ class DefragmentationSpec(ApiModel):
     automatic: bool | None = None
     """Whether the operator defragments by itself. If omitted, it does so unless the cluster has only one member."""
     min_unused_percent: Annotated[int, Field(ge=10, le=99)] = 45
-    """Percentage of a database file that must be unused. Both minimums must hold for ten minutes.
+    """Percentage of a database file that must be unused before an automatic defragmentation.
 
-    Neither applies to a file above 80% of the quota. It is defragmented as soon as that frees 10% of the quota.
+    Both this minimum and minUnusedSize must be met for ten minutes. Neither applies to a file above 80% of the quota,
+    which is defragmented as soon as that would free 10% of the quota.
     """
     min_unused_size: Annotated[Quantity, Rule(at_least("1Mi"), "must be a quantity of at least 1Mi, such as 100Mi")] = (
         Quantity("100Mi")
     )
-    """Amount of space in a database file that must be unused."""
+    """Amount of space in a database file that must be unused before an automatic defragmentation."""
     window: MaintenanceWindow | None = None
     """When automatic defragmentation may run. If omitted, at any time. A file above 90% of the quota does not wait."""
 
 
 class DefragmentingMember(ApiModel):
-    """The member that is being defragmented. It is not replaced while the same process runs on an available node."""
+    """The member that is being defragmented.
+
+    The operator does not replace it for being unresponsive, unless its etcd restarts or its node becomes unavailable.
+    """
 
     name: ShortText
     """Name of the member."""

@@ -1,6 +1,7 @@
 """EtcdCluster `spec.objectMetadata`: labels and annotations for the objects that the operator generates.
 
-The API server validates them in full, because a rejected write of the ConfigMap would also prevent healing.
+The CRD validates them in full. An invalid label would make the API server reject updates of the cluster's ConfigMap,
+and the operator could then not replace failed members.
 """
 
 from typing import Annotated

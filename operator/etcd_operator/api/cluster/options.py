@@ -122,7 +122,7 @@ class AutoCompaction(ApiModel):
     With Disabled, a client must compact the history. Otherwise the database grows until it reaches its quota.
     """
     # A kube-apiserver compacts revisions that are 5 minutes old, and up to 15 during a failover (runCompactLoop in
-    # k8s.io/apiserver). With a longer retention, etcd finds its revision already compacted and does nothing.
+    # k8s.io/apiserver). The default is longer, so the API server always compacts first and etcd has nothing to do.
     retention: Annotated[str, BeforeValidator(str), WithJsonSchema(QUANTITY_SCHEMA)] = "30m"
     """How much history to keep at least: a duration such as 1h with Periodic, a number such as 1000 with Revision.
 
@@ -169,10 +169,11 @@ class EtcdOptions(ApiModel):
     auto_compaction: AutoCompaction = Field(default_factory=AutoCompaction)
     """Automatic compaction of the key history. The default does not affect a kube-apiserver that compacts by itself."""
     http_on_client_port: bool = False
-    """Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC. Port 2382 always does.
+    """Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC.
 
-    Enable it for HTTP clients that discover members, such as Patroni, because members advertise port 2379. With TLS,
-    gRPC then goes through etcd's HTTP server, where heavy reads can delay watches. Leave it off for a kube-apiserver.
+    Port 2382 always serves HTTP. Enable this field for HTTP clients that discover members, such as Patroni, because
+    members advertise port 2379. With TLS, gRPC then goes through etcd's HTTP server, where heavy reads can delay
+    watches. Leave it off for a kube-apiserver.
     """
     extra: Annotated[dict[str, Any], BeforeValidator(EXTRA_OPTIONS_LIMIT.apply), WithJsonSchema(extra_schema())] = (
         Field(default_factory=dict)

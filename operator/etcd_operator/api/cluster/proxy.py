@@ -50,9 +50,9 @@ class ProxyService(ApiModel):
     """Type of the Service: ClusterIP, NodePort or LoadBalancer.
 
     The server certificates include the load balancer address or, for NodePort, the addresses of all nodes. With more
-    than 100 nodes, they include only previously included addresses and the nodes in status (at least three, if that
-    many are ready). Add other addresses that clients use to spec.tls.client.extraSANs. If the operator has no
-    permission to read nodes, status lists none, and you must add all node addresses yourself.
+    than 100 nodes, the certificates keep the addresses that they already have, and gain only those that the status
+    lists (at least three nodes, if that many are ready). Add other addresses that clients use to
+    spec.tls.client.extraSANs. If the operator has no permission to read nodes, you must add all node addresses there.
     """
     ip_family_policy: Literal["PreferDualStack", "SingleStack"] = "PreferDualStack"
     """Whether the Service has an address of every IP family of the Kubernetes cluster (PreferDualStack), or only of the

@@ -93,9 +93,10 @@ class RecoverySpec(ApiModel):
     again.
     """
     accept_data_loss: bool = False
-    """Recover from the forceFrom member even if another member has newer writes, or is unreachable and may have."""
+    """Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them."""
     revision_bump: Annotated[int, Field(ge=1, le=2**53)] | None = None
-    """How far above the highest known revision the data starts after a restore, a rollback or forceFrom.
+    """Amount added to the highest known etcd revision after a restore, a rollback or a recovery with forceFrom, so that
+    clients never see the revision go backwards.
 
     If omitted, the starting revision is derived from the time. It is then below 1e14, and above the revisions of
     earlier copies that used the default. A custom value must exceed the number of writes that clients may have seen
@@ -130,8 +131,8 @@ class RecoveryStatus(ApiModel):
     """Phase of the recovery.
 
     Stopping: all members are stopping. ForcingNewCluster: the source member is forming a single-member cluster.
-    BumpingRevision: its data is being copied with a higher revision. Switching: the copy is recorded on the volumes.
-    Completed: the member starts and the others join.
+    BumpingRevision: its data is being copied with a higher revision. Switching: the operator is switching the
+    member to that copy. Completed: the member starts and the others join.
     """
     revision: int | None = None
     """Revision of the source member, if known. Later writes that did not reach it are lost."""

@@ -7,8 +7,8 @@ from typing_extensions import TypedDict
 
 from etcd_operator.api.units import QUANTITY_SCHEMA
 
-#: A quantity whose exponent has at most two digits. The CEL rule `is_quantity` exceeds the cost limit of Kubernetes
-#: 1.31 in a map, because that version ignores the maxLength of an IntOrString.
+#: A quantity whose exponent has at most two digits. This is a pattern because the CEL rule `is_quantity`, applied to
+#: map values, exceeds the cost limit of Kubernetes 1.31. That version ignores the maxLength of an IntOrString.
 _QUANTITY_PATTERN = "^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$"
 _RESOURCE_LIST_SCHEMA = {
     "type": "object",

@@ -2,6 +2,9 @@
 
 The EtcdRestore controller requests an in-place restore with an annotation. The request is not in the spec, because
 reapplying a manifest must not restore old data again.
+
+Staging writes the backup to each member's volume, next to the current data. The cutover then stops all members and
+switches them to the staged data.
 """
 
 from collections.abc import Mapping
@@ -31,7 +34,7 @@ class RestoreRequest(ApiModel):
     rollback: bool = False
     """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
     for_migration: bool = False
-    """Keep the backup's revisions, history and fence. The cluster must be fenced. Not needed for a rollback."""
+    """Restore an exact copy for a migration; see `EtcdRestoreSpec.for_migration`. Not needed for a rollback."""
     revision: int | None = None
     """etcd revision of the backup, if known."""
     keys: int | None = None
@@ -67,7 +70,7 @@ class RestoreProgress(ApiModel):
     phase: RestorePhase
     """Phase of the restore. It can be canceled until the members switch to the restored data.
 
-    Staging: the backup is being staged next to the current data while the members keep serving. Stopping: all members
+    Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members
     are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data.
     Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning
     or has returned to its previous data.

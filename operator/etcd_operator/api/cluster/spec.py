@@ -200,8 +200,8 @@ class EtcdClusterSpec(ApiModel):
     """etcd version, without a leading "v". Releases from 3.5.11 to 3.7 are accepted. Prefer the latest patches.
 
     A running cluster can change to another patch release or to the next minor version, with a rolling restart. You can
-    return to the previous version while at least one member still runs it. After that, the previous minor version
-    requires spec.allowDowngradeTo.
+    return to the previous version while at least one member still runs it. After that, returning to the previous minor
+    version requires spec.allowDowngradeTo.
     """
     allow_downgrade_to: Literal["3.5", "3.6"] | None = None
     """Consent to downgrade to this minor version, such as "3.6". Set it together with spec.version, and remove it
@@ -269,7 +269,7 @@ class EtcdClusterSpec(ApiModel):
 
     @property
     def defragments_automatically(self) -> bool:
-        """The value of `defragmentation.automatic`, or its default. A single member would be unavailable."""
+        """The value of `defragmentation.automatic`. Off by default with one member, where it would cause an outage."""
         automatic = self.defragmentation.automatic
         return self.members > 1 if automatic is None else automatic
 
@@ -355,7 +355,7 @@ class EtcdCluster(ApiModel):
             "has the tag of another etcd version than spec.version. Set both fields to the same version",
             field_path=".spec.image.repository",
         ),
-        # Only these releases accept any certificate of the peer CA. See ALLOWED_CN_VERSION in `core.etcd.config`.
+        # Releases before 3.5.15 accept any certificate of the peer CA. See ALLOWED_CN_VERSION in `core.etcd.config`.
         Rule(
             "!self.spec.version.matches('^3[.]5[.]1[1-4]$') || self.spec.tls.peer.mode in ['Managed', 'Disabled']",
             "can be Provided or Issuer only with etcd 3.5.15 or later: older releases accept any certificate of that "

@@ -115,7 +115,7 @@ class Bootstrap(ApiModel):
 
 
 class OperatorRollout(ApiModel):
-    """A restart that is needed because the operator generates other pods or configuration than it did before."""
+    """A restart that is needed because an upgraded operator generates different pod templates or configuration."""
 
     revision: ShortText
     """Identifies the change.
@@ -226,9 +226,11 @@ class EtcdClusterStatus(ApiModel):
     restore: RestoreProgress | None = None
     """Progress of the most recent restore, if any."""
     restore_history: Annotated[tuple[ShortText, ...], Truncated(4096), Field(json_schema_extra=ATOMIC)] | None = None
-    """Finished restore requests (ID, ID/rollback, ID/abandoned) and former etcd cluster IDs (ID/replaced).
+    """Finished restore requests and former etcd cluster IDs. A recreated EtcdRestore that is listed here is skipped.
 
-    The list is also stored on the members' PersistentVolumeClaims. A recreated EtcdRestore that is listed is skipped.
+    ID: the members switched to the data of this request. ID/rollback: the request was rolled back. ID/abandoned: the
+    request failed or was canceled before it changed any data. ID/replaced: the cluster had this etcd cluster ID before.
+    The list is also stored on the members' PersistentVolumeClaims.
     """
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the cluster.
@@ -242,5 +244,5 @@ class EtcdClusterStatus(ApiModel):
 
     @property
     def is_down_for_hibernation(self) -> bool:
-        """Whether clients cannot write because of a hibernation. This is false while a request for one is refused."""
+        """Whether clients cannot write because of a hibernation. False while a requested hibernation is refused."""
         return any(entry.type == "Available" and entry.reason in HIBERNATION_REASONS for entry in self.conditions)

@@ -102,9 +102,9 @@ class ClientTLS(ApiModel):
     """Source of server and client certificates. Cannot be changed to or from Disabled.
 
     Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses
-    the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. In both modes, every client
-    certificate from the same root CA is accepted, so clusters that share a CA can access each other's data. Disabled:
-    anyone who can reach the Service can read and write all keys; use only for testing.
+    the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. With Provided and Issuer,
+    every client certificate from the same root CA is accepted, so clients of clusters that share a CA can access all of
+    those clusters. Disabled: anyone who can reach the Service can read and write all keys; use only for testing.
     """
     secret_ref: LocalObjectReference | None = None
     """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
@@ -149,8 +149,8 @@ class ClientTLS(ApiModel):
     binding_timeout: Annotated[Duration, min_duration("1s", "10m")] = Duration("10m")
     """How long bound API servers may take to load a new CA or certificate during a client CA rotation.
 
-    After this time, the cluster is Degraded and names the ApiServerBindings. The rotation keeps waiting for them unless
-    you force it; see status.clientCARotation.
+    After this time, the cluster is Degraded, and the message lists the outdated ApiServerBindings. The rotation keeps
+    waiting for them unless you force it; see status.clientCARotation.
     """
 
 

@@ -1,4 +1,4 @@
-"""Reads the users and roles that concern the operator."""
+"""Reads the etcd users and roles that the operator manages. Its roles have the name prefix `ROLE_PREFIX`."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -23,7 +23,8 @@ async def read_auth_store(
 ) -> AuthStore:
     """Read root, the operator's roles with their users, and the users whose names `is_relevant` accepts.
 
-    `status` must have been read before. A concurrent change then leaves the result with an outdated revision.
+    Read `status` before this call. If users or roles change during the call, the result then has an outdated auth
+    revision, so it cannot be mistaken for the current state.
 
     Raises:
         EtcdError: A request failed, or the result exceeds a limit.

@@ -4,7 +4,7 @@ Each method calls one member and converts gRPC failures to `EtcdError`. The clie
 callers target specific members. Idle connections are closed, so a cluster in steady state holds none. All timeouts are
 in seconds.
 
-The one exception is an endpoint with a `login`. If etcd denies a request, the client gets a new token from that member
+The only retry is for an endpoint with a `login`. If etcd denies a request, the client gets a new token from that member
 and repeats the request once. This covers both the first request and an expired token.
 """
 
@@ -99,7 +99,7 @@ class EtcdClient:
         self._count = count
         self._idle = idle
         self._max_value_bytes = max_value_bytes
-        # Each member has its own tokens: it forgets them when it restarts, and expires those that it does not see.
+        # Tokens are kept per member, because a member forgets tokens when it restarts and expires those not sent to it.
         self._tokens: dict[Endpoint, str] = {}
         self._login_locks: defaultdict[Endpoint, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._connections: dict[_ConnectionKey, _Connection] = {}
@@ -252,7 +252,7 @@ class EtcdClient:
         """Force a backend commit on every member, so that its status shows the space that a compaction freed.
 
         A commit needs a write, and during NOSPACE only alarms can be written. This method therefore raises and clears
-        an alarm for a nonexistent member. Call it only during NOSPACE, or it briefly puts the cluster in that state.
+        an alarm for a nonexistent member. Call it only during NOSPACE. Otherwise it briefly blocks writes.
         """
         for action in (rpc.AlarmRequest.ACTIVATE, rpc.AlarmRequest.DEACTIVATE):
             request = rpc.AlarmRequest(action=action, memberID=1, alarm=rpc.NOSPACE)
@@ -354,7 +354,7 @@ class EtcdClient:
             raise limits.invalid_response("has an unknown permission type") from None
 
     async def change_auth(self, endpoint: Endpoint, change: AuthChange, *, timeout: float = 5.0) -> None:
-        """Send one change. It fails if it was already made, and so can other clients' requests that are in flight."""
+        """Send one auth change. Repeating a change fails. A change can also fail other clients' in-flight requests."""
         key = (endpoint, limits.MAX_RESPONSE_BYTES)
         await self._exchange(key, "Auth", change.action.value, _auth_request(change), timeout)
 

@@ -28,7 +28,7 @@ _REQUEST = b"GET /version HTTP/1.0\r\n\r\n"
 #: resets it, but only once. This many resets, each after a complete handshake, count as a rejection.
 _MAX_ATTEMPTS = 3
 
-#: For the member's certificate in DER. OpenSSL itself ends a handshake whose chain is larger than 100 KiB.
+#: Size limit for the member's certificate in DER. OpenSSL itself ends a handshake whose chain is larger than 100 KiB.
 MAX_CERTIFICATE_BYTES = 16 * 1024
 
 
@@ -84,7 +84,7 @@ async def _read_result(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
 
 
 def _ssl_context(identity: TLSIdentity) -> ssl.SSLContext:
-    """Raises `PKIError` or `EtcdError` for credentials that are too costly to use on the event loop."""
+    """Return a client context. Raises `PKIError` or `EtcdError` for an invalid key or oversized credentials."""
     check_identity(identity)
     load_key(identity.key or b"")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -190,6 +190,9 @@ async def hash_keyspace_with_failover(
 
 
 async def read_revision(etcd: EtcdClient, endpoint: Endpoint, prefix: str) -> int:
-    """Return the current revision of the whole store. The user may be confined to `prefix`. Raises `EtcdError`."""
+    """Return the current revision of the whole store. Raises `EtcdError`.
+
+    The request reads under `prefix`, because the etcd user may have no access to other keys.
+    """
     start = f"{prefix.rstrip('/')}/".encode()
     return (await etcd.range(endpoint, start, start[:-1] + b"0", limit=1)).revision

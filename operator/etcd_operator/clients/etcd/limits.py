@@ -1,6 +1,7 @@
 """Limits for etcd's responses. A member runs an image that the user chose, so it can send anything.
 
-gRPC enforces the limits in bytes while it receives and decompresses a message. They belong to a channel.
+gRPC enforces the limits in bytes while it receives and decompresses a message. Such a limit is an option of the
+gRPC channel, so the client opens one channel for each limit.
 """
 
 from collections.abc import Sized
@@ -28,7 +29,7 @@ MAX_URLS_PER_MEMBER = 8
 MAX_VERSION_CHARS = 64
 #: For the names of all users or all roles, including those that the operator did not create.
 MAX_NAME_LIST_BYTES = 256 * KIB
-#: For the operator's users and roles, which stay in memory. A restored backup can have others than the spec.
+#: For the operator's users and roles, which stay in memory. A restored backup can have more than the spec.
 MAX_MANAGED_USERS = 512
 MAX_AUTH_STORE_BYTES = 1 * MIB
 #: The approximate memory of a permission or a role name, apart from its text.
@@ -43,7 +44,7 @@ _WIRE_VARINT, _WIRE_BYTES = 0, 2
 
 
 def invalid_response(problem: str) -> EtcdError:
-    """Return the error for a response that etcd would not send. `problem` is a predicate."""
+    """Return the error for a response that etcd would not send. `problem` is a phrase such as "is malformed"."""
     return EtcdError(ErrorKind.OTHER, f"the member's response {problem}")
 
 
@@ -57,7 +58,7 @@ def check_identity(identity: TLSIdentity) -> None:
     """Raise `EtcdError` if the TLS credentials, which come from Secrets that users can edit, are too large."""
     certificate_bytes = max(len(identity.ca or b""), len(identity.cert or b""))
     if certificate_bytes > MAX_CREDENTIAL_CERTIFICATE_BYTES or len(identity.key or b"") > MAX_CREDENTIAL_KEY_BYTES:
-        raise EtcdError(ErrorKind.TLS, "the client's certificates are larger than 128 KiB, or its key than 4 KiB")
+        raise EtcdError(ErrorKind.TLS, "the client's certificates are larger than 128 KiB, or its key exceeds 4 KiB")
 
 
 def parse_response(response_type: Any, content: bytes) -> Any:
@@ -69,9 +70,10 @@ def parse_response(response_type: Any, content: bytes) -> Any:
 
 
 def check_key_count(content: bytes, limit: int) -> None:
-    """Count the fields of a RangeResponse before it is parsed, because an empty key takes only two bytes.
+    """Raise `EtcdError` if an encoded RangeResponse has more fields than `limit` keys can account for.
 
-    Source: https://protobuf.dev/programming-guides/encoding/. Raises `EtcdError`.
+    This runs before parsing. An empty key takes only two bytes, so a response within the byte limit could otherwise
+    expand to millions of objects. The encoding is described at https://protobuf.dev/programming-guides/encoding/.
     """
     position = 0
     for _ in range(limit + _OTHER_RANGE_FIELDS):

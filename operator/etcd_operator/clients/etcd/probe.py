@@ -1,4 +1,4 @@
-"""Read-only, concurrent queries of all members of a cluster.
+"""Probes all members of a cluster concurrently. A probe reads a member's status and its member list.
 
 A probe retries a timeout once, so that a lost packet does not make a member appear down. It also retries a broken
 connection once, because the connection may be left over from the previous reconcile.
@@ -33,7 +33,7 @@ _SHORT_TIMEOUT_SECONDS = 0.3
 #: etcd sends no notification when an election ends, so the probe polls.
 _ELECTION_POLL_SECONDS = 0.1
 
-#: Part of the budget reserved for reading the local member list if the linearizable read fails.
+#: Part of the probe's time limit that is reserved for reading the local member list if the linearizable read fails.
 _RESERVE_SECONDS = 0.4
 
 
@@ -151,7 +151,7 @@ async def _retry_once(attempt: Callable[[], Awaitable[T]]) -> T:
 
 
 class Prober:
-    """The probes that wait in real time or open their own sockets. The simulator replaces them."""
+    """The probes that wait in real time or open their own sockets, grouped so that tests can replace them."""
 
     members = staticmethod(probe_members)
     tls = staticmethod(probe_tls)

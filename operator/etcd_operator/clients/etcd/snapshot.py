@@ -35,8 +35,8 @@ async def snapshot(endpoint: Endpoint, token: str = "") -> AsyncGenerator[Block,
     """Yield the database in blocks of about `BLOCK_BYTES`, followed by its 32-byte checksum. Raises `EtcdError`.
 
     Read promptly: etcd preserves the state from the start of the call, so concurrent writes use additional space.
-    The call has no deadline. Canceling a read or closing the generator ends it.
-    For an endpoint with a login, pass `EtcdClient.token`. etcd checks it only at the start.
+    The call has no deadline. Canceling a read or closing the generator ends the call.
+    For an endpoint with a login, pass `EtcdClient.token`. etcd checks the token only at the start.
     """
     loop = asyncio.get_running_loop()
     with open_channel(endpoint, grpc, _STREAM_OPTIONS, max_bytes=MAX_DATA_BYTES) as channel:

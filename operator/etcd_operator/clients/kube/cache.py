@@ -1,8 +1,8 @@
 """An indexed copy of the watched objects, which all controllers share.
 
-The cache can lag behind the API server, by a different amount for each kind. It has every watched custom resource, but
-of the other kinds only the objects with the operator's managed-by label. An object that it does not return may
-therefore exist. See docs/content/decisions/watch-cache.md for what callers may conclude from it.
+The cache can lag behind the API server, by a different amount for each kind. It holds all of the operator's watched
+custom resources. For other kinds, it holds only objects with the operator's managed-by label. An object may therefore
+exist although the cache does not return it. See docs/content/decisions/watch-cache.md for what callers may conclude.
 
 Whatever the cache cannot answer is read from the API server: a kind without a working watch, and an object that
 exceeds a size limit. Objects are stored as compressed JSON, because parsed objects are many times larger.
@@ -50,9 +50,9 @@ TOMBSTONE_SECONDS = 120.0
 INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,), (MIGRATION_LABEL,), (CLIENT_OF, PURPOSE_LABEL))
 #: Bindings in more namespaces than this are read with one list of all namespaces.
 MAX_NAMESPACE_LISTS = 4
-#: A scan reads up to this many objects that are not stored by name. With more, it reads all objects again.
+#: A scan sends a GET for each object whose content is not cached. Above this many, it lists all objects instead.
 MAX_SCAN_READS = 100
-#: The index term of the bindings that are too large to tell what they reference.
+#: The index key for ApiServerBindings that are too large to parse, so that the cluster they reference is unknown.
 _OVERSIZED_TERM = "oversized"
 
 T = TypeVar("T")
@@ -67,7 +67,7 @@ class Entry:
 
     Attributes:
         version: The resourceVersion. Within one kind, a later change has a higher number.
-        terms: The index terms that find the object.
+        terms: The keys under which the index lists the object.
         content: The compressed JSON. Empty if the object must be read from the API server.
         size_bytes: The size of the JSON without compression.
         values: An upper bound for the number of values in the JSON.
@@ -132,7 +132,7 @@ class _Scope:
     index: dict[str, dict[str, set[str]]] = field(default_factory=dict)
     #: The version and monotonic time of recent deletions, oldest first.
     tombstones: dict[Location, tuple[int, float]] = field(default_factory=dict)
-    #: The version of the last complete list. An object of this age that is not stored has been deleted.
+    #: The version of the last complete list. An object up to this version that is not stored has been deleted.
     list_version: int = 0
     #: The objects that the running list has returned so far.
     listed: set[Location] = field(default_factory=set)
@@ -151,7 +151,7 @@ class WatchCache:
     """Serves reads from memory. Use it on one event loop. Every read returns new objects that the caller may keep."""
 
     def __init__(self, kube: Kube, *, clock: Callable[[], float] = monotonic) -> None:
-        """`kube` answers the reads that the cache cannot. Until `expect` is called, those are all reads."""
+        """`kube` answers the reads that the cache cannot. Until a watch is working, it answers all reads."""
         self._kube = kube
         self._clock = clock
         self._scopes: dict[tuple[Resource, str | None], _Scope] = {}
@@ -208,7 +208,10 @@ class WatchCache:
         return summaries.items
 
     def find_copies(self, namespace: str | None, cluster: Location, uid: str) -> tuple[Sequence[Manifest], bool]:
-        """Return the stored copies of one EtcdCluster's client Secrets, and whether the watch knows no others."""
+        """Return the cached copies of one EtcdCluster's client Secrets, and whether that list is complete.
+
+        The list is incomplete if no watch works, or if the watch reported a copy whose content is not cached.
+        """
         scope = self._synced_scope(SECRETS, namespace)
         if scope is None:
             return (), False
@@ -224,12 +227,14 @@ class WatchCache:
         same_target_as: Manifest | None = None,
         refresh: bool,
     ) -> ListedBindings:
-        """List the ApiServerBindings that reference an EtcdCluster. One namespace cannot fail the list.
+        """List the ApiServerBindings that reference an EtcdCluster.
+
+        A namespace whose bindings are too large or forbidden is reported in the result, and does not cause an error.
 
         Args:
             namespaces: Where to look. None means all namespaces.
             same_target_as: A binding. The result then includes those that may configure the same API servers.
-            refresh: Whether to ask the API server.
+            refresh: Whether to read from the API server instead of the cache.
         """
         terms = {_OVERSIZED_TERM, _cluster_term(cluster), *(_target_terms(same_target_as) if same_target_as else ())}
         wanted: Sequence[str | None] = (None,) if namespaces is None else namespaces
@@ -314,7 +319,7 @@ class WatchCache:
         self._scopes.setdefault((resource, namespace), _Scope()).state = _State.LISTING
 
     def begin_list(self, resource: Resource, namespace: str | None) -> None:
-        """Start over. Versions are not compared across lists, because a restored API server can lower them."""
+        """Discard the watch's objects and versions, because resourceVersions can be lower after an etcd restore."""
         previous = self._scopes[resource, namespace]
         for entry in previous.find(None):
             self._remove(previous, entry.namespace, entry.name)
@@ -489,7 +494,7 @@ def _index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
 
 
 def _copy_term(cluster: Location, uid: str) -> str:
-    """The UID is truncated, because anyone can set the annotation to a long text."""
+    """Return the index key of a Secret copy. The UID is truncated, because anyone can set a long annotation."""
     return f"copy:{'/'.join(cluster)}/{uid[:64]}"
 
 
@@ -499,7 +504,10 @@ def _label_term(labels: Mapping[str, str]) -> str:
 
 
 def _target_terms(binding: Manifest) -> list[str]:
-    """All kubeadm targets share one term, because two kubeconfigs can point to one cluster."""
+    """Return the index keys for the API servers that a binding configures.
+
+    All kubeadm targets share one key, because two kubeconfigs can point to one cluster.
+    """
     target = (binding.get("spec") or {}).get("target") or {}
     if "kubeadm" in target:
         return ["kubeadm"]

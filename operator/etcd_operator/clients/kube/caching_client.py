@@ -1,4 +1,4 @@
-"""The operator's Kubernetes client, which keeps the watch cache at least as current as its own requests."""
+"""The operator's Kubernetes client. It copies responses into the watch cache, so cached reads see its own writes."""
 
 from collections.abc import Mapping
 from typing import Any

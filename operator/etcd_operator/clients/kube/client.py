@@ -1,7 +1,11 @@
 """A small Kubernetes client that works with plain dictionaries and raises typed errors.
 
 The operator writes the objects that it owns with server-side apply. The API server then merges fields, reports
-conflicts, removes omitted fields and skips no-op updates. The client sends every write, so callers compare first.
+conflicts, removes omitted fields and skips no-op updates. The client itself skips no writes, so callers should first
+check whether anything changed.
+
+The host cluster is the one in which the operator runs. An untrusted server is the API server of another cluster, named
+in a user's kubeconfig. A budget is a set of size limits for JSON (see `core.budget`).
 """
 
 import asyncio
@@ -59,7 +63,7 @@ ABSENT_VERSION = "1"
 MAX_RESPONSE_BYTES = 4 * MIB
 #: A list of all namespaces reads at most this multiple of its budget, including the namespaces that it omits.
 _MAX_READ_FACTOR = 8
-#: A larger response is checked in a thread. There is only one, which bounds the temporary memory.
+#: A larger response is decoded in a worker thread. There is only one such thread, which bounds the temporary memory.
 _MAX_INLINE_BYTES = 128 * KIB
 _CHECK_THREAD = ThreadPoolExecutor(max_workers=1, thread_name_prefix="check")
 #: Accept header for listing only object metadata.
@@ -145,7 +149,8 @@ class Kube:
             labels: Labels to match. Takes precedence over the label selector string `selector`.
             fields: Field selector.
             limit: Maximum number of objects to read.
-            keep: Selects objects before the budget applies. Of an oversized one, it sees only the identity.
+            keep: A filter. Rejected objects do not count toward the list's budget. For an oversized object, the filter
+                receives only the identifying metadata (see `CheckedObject`).
             omitted_namespaces: Receives the namespaces that a list of all namespaces leaves out. See `BoundedList`.
 
         Raises:
@@ -250,7 +255,7 @@ class Kube:
     async def _items(
         self, path: str, query: Mapping[str, str], *, metadata_only: bool, page_size: int
     ) -> AsyncGenerator[CheckedObject, None]:
-        """Yield the items of all pages. Only the host cluster is asked again for a page that was too large."""
+        """Yield the items of all pages. An oversized page is retried with fewer items, but only in the host cluster."""
         untrusted = self._connection.untrusted
         accept = METADATA_LIST if metadata_only else None
         decode = _decode_untrusted_page if untrusted else check_page

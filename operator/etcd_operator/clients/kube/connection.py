@@ -41,7 +41,7 @@ class Connection:
         self.rest = rest or RestClient(configuration)
         #: Human-readable source of the credentials.
         self.origin = origin
-        #: Whether a user chose the server. If so, the client uses a small budget and does not quote raw responses.
+        #: Whether a user chose the server. If so, the client uses low size limits and does not quote raw responses.
         self.untrusted = untrusted
 
     @classmethod

@@ -1,8 +1,9 @@
-"""Splits and checks the responses of the host cluster's API server, whose content any tenant can choose.
+"""Limits the size of objects from the operator's own API server before they are parsed. Any tenant can write objects.
 
 The API server stores up to 1.5 MiB for an object, nested up to 10,000 levels deep. An object that exceeds
-`OBJECT_BUDGET` is reduced as text, before it is parsed: it loses its managed fields, and each oversized free-form field
-becomes the `TOO_LARGE` marker. The rest of the resource remains usable, so a cluster is still healed.
+`OBJECT_BUDGET` is reduced while it is still text. It loses its managedFields, and each oversized free-form field, such
+as `podTemplate`, is replaced by the `TOO_LARGE` marker. The rest of the object remains usable, so the operator can
+still repair an EtcdCluster that has an oversized field.
 """
 
 import json
@@ -167,7 +168,8 @@ def _replace_oversized(text: _Text, limits: Mapping[str, Any] | FreeFormLimit | 
     if limits is None:
         return text.content
     if isinstance(limits, FreeFormLimit):
-        # This count includes empty lists and objects twice. The model applies the exact limit.
+        # These limits are loose, because the text counts escapes, and counts empty lists and objects twice. The field's
+        # Pydantic model applies the exact limits.
         budget = Budget(max_bytes=6 * limits.max_bytes, max_values=2 * limits.max_values, max_depth=limits.max_depth)
         return text.content if text.fits(budget) else _MARKER
     return _join({key: _replace_oversized(value, limits.get(key)) for key, value in text.fields().items()})

@@ -100,7 +100,7 @@ class Unavailable(KubeError):
 
 
 class TooLarge(KubeError):
-    """A response, a list or an object exceeds its budget. A write that returned this error has taken effect.
+    """A response, a list or an object exceeds a size limit. A write that returned this error has taken effect.
 
     If the cause is one object, `details` has its metadata.
     """

@@ -1,8 +1,8 @@
 """Records Kubernetes Events without blocking or failing a reconcile.
 
-A background task posts each namespace's events in order, and the namespaces take turns. It retries for about 30
-seconds, then logs and drops the event. Duplicates are suppressed for an interval that doubles each time, up to ten
-minutes. A repeated change is thus reported again, but a flapping condition does not flood the API server.
+A background task posts the events, round-robin across namespaces and in order within each namespace. It retries an
+event for about 30 seconds, then logs and drops it. Duplicates are suppressed for an interval that doubles each time, up
+to ten minutes. A repeated change is thus reported again, but a flapping condition does not flood the API server.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 
 #: Bounds of the interval in which the same (object, reason, message) is suppressed.
 MIN_DEDUP_SECONDS, MAX_DEDUP_SECONDS = 10.0, 600.0
-#: At this limit, the oldest entry is dropped.
+#: How many events are remembered to detect duplicates. At this limit, the oldest is forgotten.
 MAX_RECENT_EVENTS = 4096
 #: At this limit, the namespace with the most queued events loses its oldest one.
 MAX_QUEUED_EVENTS = 1000

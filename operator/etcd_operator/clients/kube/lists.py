@@ -13,10 +13,10 @@ from etcd_operator.core.kube.views import Pod
 
 T = TypeVar("T")
 
-#: Limits for a whole list in the host cluster. The larger one is for nodes and the operator's own kinds.
+#: Limits for a whole list. The larger ones apply to cluster-scoped kinds, such as nodes, and the operator's own kinds.
 LIST_BUDGET = Budget(max_bytes=8 * MIB, max_values=100_000)
 LARGE_LIST_BUDGET = Budget(max_bytes=32 * MIB, max_values=1_000_000)
-#: Limit for the summaries that a scan keeps, measured as text. It fits about 100,000 EtcdBackups.
+#: Limit for the summaries that `Kube.scan` keeps, measured as text. It fits about 100,000 EtcdBackups.
 SCAN_BUDGET = Budget(max_bytes=64 * MIB, max_values=1_000_000)
 #: A field selector. Evicted pods keep their labels, and there can be thousands of them.
 UNFINISHED_PODS = "status.phase!=Succeeded,status.phase!=Failed"
@@ -25,10 +25,10 @@ log = structlog.get_logger(__name__)
 
 
 class BoundedList(Generic[T]):
-    """Collects the items of a list within a budget.
+    """Collects the items of a list within a budget, which limits their total bytes and their number of JSON values.
 
     A list of one namespace is complete, or fails. A list of all namespaces must not fail because of one tenant. It
-    omits a namespace with an oversized object, and the largest namespaces while it exceeds the budget.
+    omits every namespace that has an oversized object. If it exceeds the budget, it also omits the largest namespace.
     """
 
     def __init__(self, resource: Resource, namespace: str | None, budget: Budget | None = None) -> None:
@@ -69,7 +69,7 @@ class BoundedList(Generic[T]):
             self.omit(usage.most_common(1)[0][0])
 
     def add_summary(self, summary: T) -> None:
-        """Add what a scan of one namespace keeps of an object. Raises `TooLarge`."""
+        """Add the summary of one object, for `Kube.scan`. Raises `TooLarge`."""
         self.add(summary, "", size_bytes=len(repr(summary)), values=1)
 
     def omit(self, namespace: str) -> None:
@@ -84,7 +84,7 @@ class BoundedList(Generic[T]):
 
 
 def is_left_out(resource: Resource, raw: Manifest) -> bool:
-    """Return whether no list contains the object, which is true for a proxy pod that has finished.
+    """Return whether lists skip the object. They skip only etcd proxy pods that have finished, such as evicted ones.
 
     Kubernetes keeps up to 12,500 evicted pods (`--terminated-pod-gc-threshold`), and about 130 exceed `LIST_BUDGET`.
     """

@@ -1,4 +1,7 @@
-"""Limits the rate of requests to the API server, and divides it equally among the callers that wait."""
+"""Limits the rate of requests to the API server, and divides that rate equally among the flows that are waiting.
+
+A flow is a group of callers, such as the reconciles of one namespace that have the same priority.
+"""
 
 import asyncio
 from collections.abc import Callable, Hashable
@@ -6,13 +9,13 @@ from contextvars import ContextVar
 
 from etcd_operator.core.fairness import RoundRobin
 
-#: On whose behalf the current task sends requests. The namespace in a request's path cannot be used for this, because
+#: The flow of the current task's requests. The namespace in a request's path cannot serve as the flow, because
 #: one object can cause requests in many namespaces. The operator's own background tasks share the default.
 REQUEST_FLOW: ContextVar[Hashable] = ContextVar("request_flow", default=None)
 
 
 class RateLimiter:
-    """A token bucket whose waiting flows take turns. Use it on one event loop.
+    """A token bucket that serves the waiting flows round-robin. Use it on one event loop.
 
     Args:
         rate: Requests per second.

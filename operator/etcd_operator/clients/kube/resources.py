@@ -82,7 +82,7 @@ ETCDRESTORES = _custom("EtcdRestore", "etcdrestores")
 APISERVERBINDINGS = _custom("ApiServerBinding", "apiserverbindings")
 ETCDMIGRATIONS = _custom("EtcdMigration", "etcdmigrations")
 
-#: The kinds that an etcd cluster consists of, by name, in the order in which the observer requests them.
+#: The kinds that an etcd cluster consists of, by name, in the order in which a reconcile reads them.
 CLUSTER_KINDS: Mapping[str, Resource] = {
     resource.kind: resource
     for resource in (STATEFULSETS, CONFIGMAPS, SERVICES, SECRETS, PDBS, DEPLOYMENTS, NETWORKPOLICIES, PODS, PVCS)

@@ -24,7 +24,7 @@ async def list_warnings(kube: Kube, namespace: str, live: KubeObject, since: dat
     try:
         events = await kube.list(EVENTS, namespace, fields=fields, limit=MAX_EVENTS_READ)
     except TooLarge:
-        return []  # Anyone who may create Events could otherwise stop the reconcile. They only explain a problem.
+        return []  # Events only add detail. Raising would let anyone who can create Events block the reconcile.
     dated = sorted(((_event_time(event), event) for event in events), key=lambda pair: pair[0], reverse=True)
     warnings = [
         WarningEvent(

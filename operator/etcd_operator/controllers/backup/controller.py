@@ -31,11 +31,11 @@ from etcd_operator.core.kube.names import BACKUP_ID, INHERITED_SETTINGS, STORED_
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Result
 
-#: The first poll interval while the backup is blocked by a problem that no watch reports.
+#: The initial poll interval while the backup is blocked by a problem that no watch reports. It grows over time.
 BLOCKED_POLL_SECONDS = 10.0
 #: A running Job is polled at a fraction of its age, within these bounds. A watch reports its completion.
 MIN_POLL_SECONDS, MAX_POLL_SECONDS, POLL_AGE_FRACTION = 2.0, 15.0, 0.1
-#: The first upper bound while the Job waits for a pod. No watch reports the events that give the cause.
+#: Replaces MAX_POLL_SECONDS while the Job waits for a pod, because no watch reports the Events that explain the wait.
 POD_START_POLL_SECONDS = 5.0
 
 
@@ -67,7 +67,7 @@ class EtcdBackupController(BaseController[Memory]):
         return Result(requeue_after=wait.seconds)
 
     async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
-        """Skip a finished backup. One that is not finished is read live, because its result is recorded only once."""
+        """Skip a finished backup. Any other needs uncached reads, because its result is recorded only once."""
         observed = Observation(backup=EtcdBackup.model_validate(raw), raw=raw, at=self._clock.now())
         backup = observed.backup
         has_finalizer = STORED_BACKUP_FINALIZER in backup.metadata.finalizers
@@ -103,13 +103,14 @@ class EtcdBackupController(BaseController[Memory]):
         if report.phase in ("Completed", "Failed"):
             await self._policies.delete(observed)
         if report.phase in ("Completed", "Failed") and not has_unreadable_id(observed.backup):
-            # The annotation comes first, because a finished backup is not evaluated again.
+            # Write the annotation before the status, because a finished backup is not evaluated again.
             await ensure_annotation(
                 self._kube, observed.raw, BACKUP_ID, backup_id_annotation(observed.backup, observed.backup_id)
             )
         await self._update_status(key, observed, report)
         if report.phase in ("Completed", "Failed"):
-            # A sidecar would hold its resources until the deadline, and a test restore without a key would be retried.
+            # Delete a Job that would keep running. A user's sidecar would run until the Job's deadline, and a test
+            # restore that lacks the private key would be retried.
             would_continue = observed.lacks_decryption_key or any(map(has_sidecars, observed.pods))
             if observed.job and not observed.job_end.type and would_continue:
                 await delete_job(self._kube, observed.job)

@@ -1,4 +1,4 @@
-"""Writes that the Jobs for saving and for deleting a backup share."""
+"""Stops the Job that saves or deletes a backup, or one of its pods. Used by the controller and by the finalizer."""
 
 from contextlib import suppress
 
@@ -9,12 +9,12 @@ from etcd_operator.controllers.backup import plan
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.kube.views import KubeObject
 
-#: A deadline that has always passed when a container has run.
+#: An `activeDeadlineSeconds` so short that it has already passed for any pod that has run a container.
 _EXPIRED_DEADLINE_SECONDS = 1
 
 
 async def unblock_job(kube: Kube, observed: Observation) -> None:
-    """End a failed attempt that a sidecar keeps running, or delete a waiting Job that has outdated settings."""
+    """Stop a pod whose task failed but whose sidecar still runs, or delete a waiting Job with outdated settings."""
     pod = observed.lingering_pod
     if pod and pod.spec.get("activeDeadlineSeconds") != _EXPIRED_DEADLINE_SECONDS:
         # The kubelet stops the sidecars and fails the pod. Unlike a deletion, this keeps the error and the logs.

@@ -63,8 +63,8 @@ class BackupFinalizer:
         if not owns_stored_backup(observed.backup):
             message = (
                 "The stored backup is kept, because this EtcdBackup was recreated and the original may still use it. "
-                "Delete it from the store if it is not needed. To let a recreated EtcdBackup delete its data, "
-                f"set annotation {OWNS_STORED_BACKUP} to its UID before you delete it."
+                "If the backup is not needed, delete it from the store yourself. To let other recreated EtcdBackups "
+                f"delete their data, first set their annotation {OWNS_STORED_BACKUP} to their own UID."
             )
             self._events.emit(observed.raw, "Warning", "StoredBackupKept", message)
             return None
@@ -87,7 +87,7 @@ class BackupFinalizer:
 
     async def _create_job(self, observed: Observation) -> Wait | None:
         if plan.check_claim(observed):
-            return None  # The backup was deleted with its volume.
+            return None  # The store's PersistentVolumeClaim no longer exists, so there is nothing to delete.
         if problem := plan.check_backup_id(observed) or plan.check_image(observed) or plan.check_settings(observed):
             return _blocked(problem.message, BLOCKED_DELETE_POLL_SECONDS)
         job = build_remove_job(observed.backup, observed.cluster, image=observed.image)
@@ -98,7 +98,8 @@ class BackupFinalizer:
             if isinstance(error, Forbidden) and error.namespace_terminating:
                 return None
             return _blocked(error.message, BLOCKED_DELETE_POLL_SECONDS)
-        # Check Secrets last. They may be missing because the namespace is terminating, which only the create reveals.
+        # Check Secrets only now. If they are missing because the namespace is terminating, the deletion must not wait,
+        # and only the rejected Job above reveals that case.
         if problem := plan.check_secrets(observed):
             return _blocked(problem.message, JOB_POLL_SECONDS)
         # `kubectl delete` blocks silently, and the Job retries an unreachable store for minutes, so explain the wait.

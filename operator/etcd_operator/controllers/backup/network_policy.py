@@ -51,10 +51,11 @@ def build_job_policy(observed: Observation, job: Manifest, operator_namespace: s
 
 
 def _leaves_egress_to_namespace(observed: Observation) -> bool:
-    """Whether the policy would open all destinations to a container that the creator of the EtcdBackup chose.
+    """Whether the policy must omit its egress rules, so that only the namespace's own policies govern egress.
 
-    A policy applies to the whole pod, so a sidecar would escape the restrictions of its namespace. Containers from the
-    EtcdCluster do not count, because whoever sets them can also set `spec.access.backupsTo`.
+    Without `spec.access.backupsTo`, the rule for an object store allows all destinations. A policy applies to the whole
+    pod, so anyone who can create an EtcdBackup could add a container that escapes the restrictions of the namespace.
+    Containers from the EtcdCluster do not count, because whoever sets them can also set `spec.access.backupsTo`.
     """
     backup, cluster = observed.backup, observed.cluster
     if backup.spec.store.volume or (cluster and cluster.spec.access.backups_to):
@@ -79,8 +80,9 @@ class JobPolicies:
             return
         if _leaves_egress_to_namespace(observed):
             message = (
-                "The operator allows no outgoing traffic for this Job, because its pod has additional containers. If "
-                "the namespace denies traffic by default, set spec.access.backupsTo in the EtcdCluster."
+                "The NetworkPolicy of the backup Job has no egress rules, because they would let the pod's additional "
+                "containers reach any destination. If the namespace denies egress by default, list the object store in "
+                "spec.access.backupsTo of the EtcdCluster."
             )
             self._events.emit(observed.raw, "Normal", "EgressNotGranted", message)
         try:

@@ -63,7 +63,7 @@ class Observer:
         observed = replace(observed, job=job, pods=tuple(pods), progress=progress)
         if not observed.is_waiting_for_pod:
             return observed
-        # A warning about the Job is obsolete if it has created a pod since.
+        # A Warning event is obsolete if the Job has created a pod since then.
         since = pods[-1].created_at if pods else None
         warnings = await list_warnings(self._kube, namespace, observed.active_pod or job, since)
         return replace(observed, cluster=await self._get_cluster(observed), warnings=tuple(warnings))

@@ -19,7 +19,7 @@ from etcd_operator.core.problem import Problem, sentences
 
 #: Time for a pod to mount its volumes and pull its image before the status suggests `kubectl describe`.
 POD_START_GRACE_PERIOD = timedelta(seconds=60)
-#: A younger pod does not count as unschedulable, because it may only wait for its claim to be bound.
+#: A younger pod does not count as unschedulable, because it may just be waiting for its claim to be bound.
 SCHEDULING_GRACE_PERIOD = timedelta(seconds=5)
 _SETTINGS_HINT = (
     "To change the pod, set spec.helpers in the EtcdCluster, or spec.resources and spec.podTemplate in the EtcdBackup."
@@ -39,7 +39,7 @@ def find_problem(observed: Observation) -> Problem | None:
 
 
 def check_backup_id(observed: Observation) -> Problem | None:
-    """Block saving and deleting while it is unknown which stored backup belongs to the object."""
+    """Block saving and deleting while the annotation that identifies the object's stored backup is malformed."""
     if not has_unreadable_id(observed.backup):
         return None
     message = f"Annotation {BACKUP_ID} does not have the form NAMESPACE/NAME/ID. Correct or remove it."
@@ -109,7 +109,7 @@ def find_pod_problem(observed: Observation) -> Problem | None:
         return Problem(reason=BackupReason.POD_REJECTED, message=message)
     status = helper_status(pod)
     if isinstance(status, Failed):
-        return None  # The attempt is about to end.
+        return None  # The pod has already failed, and is about to end.
     if pod.condition("PodScheduled").status == "False" and pod.age(observed.at) <= SCHEDULING_GRACE_PERIOD:
         return None
     message = describe_start_problem(pod, observed.warnings, observed.at)
@@ -119,7 +119,7 @@ def find_pod_problem(observed: Observation) -> Problem | None:
 
 
 def is_job_outdated(observed: Observation) -> bool:
-    """Whether the Job must be recreated to apply changed settings. A running attempt is never interrupted."""
+    """Whether the Job must be recreated to apply changed settings. A running pod is never interrupted."""
     if observed.job is None or observed.job.is_terminating or not observed.is_waiting_for_pod:
         return False
     return has_outdated_settings(observed.job, job_settings(observed.backup, observed.cluster))

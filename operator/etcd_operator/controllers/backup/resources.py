@@ -1,6 +1,7 @@
 """Builds the Jobs that save an EtcdBackup to its store and delete it from there.
 
-Kubernetes retries evicted and failed pods, unless the exit code marks the failure as permanent.
+The pods run the agent, which is the operator's program for helper pods. Kubernetes retries evicted and failed pods,
+unless the agent's exit code marks the failure as permanent.
 """
 
 import json
@@ -69,7 +70,7 @@ def job_name(backup: EtcdBackup, purpose: str) -> str:
 
 
 def job_settings(backup: EtcdBackup, cluster: EtcdCluster | None) -> HelperSpec:
-    """Return the user's settings for the backup's pods: its own on top of those of the cluster."""
+    """Return the user's settings for the backup's pods. Those of the EtcdBackup override those of the EtcdCluster."""
     inherited = helper_settings(cluster.spec) if cluster else recorded_settings(backup.metadata.annotations)
     return layer_settings(inherited, backup.spec.helpers)
 
@@ -108,7 +109,7 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
 
 
 def _restore_source(backup: EtcdBackup) -> str:
-    """Return the backup name in the `RESTORE_SOURCE` annotation, or "". Users can edit the annotation."""
+    """Return the backup name in the `RESTORE_SOURCE` annotation, or "" if it is missing or invalid."""
     name = backup.metadata.annotations.get(RESTORE_SOURCE, "")
     return name if re.fullmatch(r"[a-z0-9.-]{1,253}", name) else ""
 
@@ -120,7 +121,10 @@ def _with_test_identity(backup: EtcdBackup, access: StoreAccess) -> StoreAccess:
 
 
 def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
-    """Build the Job that finds and verifies the stored backup of a recreated EtcdBackup. It does not contact etcd."""
+    """Build the Job that finds and verifies the stored backup of a recreated EtcdBackup. It does not contact etcd.
+
+    A recreated EtcdBackup refers to a backup that an earlier object with its name wrote (see `core.backup.identity`).
+    """
     task = {
         "name": backup.metadata.name,
         "backup": stored_backup_id(backup),
@@ -182,7 +186,7 @@ def _job(
 
 
 def _failure_rules(containers: list[Manifest]) -> list[Manifest]:
-    """Fail the Job if the agent reports a permanent error. Do not count a disrupted pod as an attempt."""
+    """Fail the Job if the agent reports a permanent error. A disrupted pod does not count toward the retry limit."""
     names = [container["name"] for container in containers if container["name"] in _AGENT_CONTAINERS]
     permanent = {"operator": "In", "values": [EXIT_PERMANENT]}
     return [

@@ -1,4 +1,8 @@
-"""The observed state of an EtcdBackup, which is the only input to its rules and status."""
+"""The observed state of an EtcdBackup, which is the only input to its rules and status.
+
+An attempt is one pod of the backup's Job. The backup manifest is the JSON description of a stored backup, which the pod
+reports as its result.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -90,7 +94,7 @@ class Observation:
 
     @property
     def lingering_pod(self) -> Pod | None:
-        """The pod of a failed attempt that a sidecar keeps running. The Job neither retries nor fails until it ends."""
+        """A pod whose task failed but whose sidecar still runs. Until the pod ends, the Job cannot retry or fail."""
         pods = (pod for pod in self.pods if has_failed(pod) and has_sidecars(pod) and not pod.is_finished)
         return next(pods, None)
 
@@ -136,7 +140,7 @@ class Observation:
 
     @property
     def failed_permanently(self) -> bool:
-        """Whether the last attempt failed in a way that a retry cannot fix, such as a test restore with wrong keys."""
+        """Whether a retry cannot fix the last failure, for example because a test restore found different keys."""
         if self._last_failure and not self._last_failure.retryable:
             return True
         return self.job_end.reason == "PodFailurePolicy"

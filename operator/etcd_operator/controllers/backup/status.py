@@ -90,7 +90,7 @@ def build_status(observed: Observation, report: BackupReport) -> EtcdBackupStatu
 
 
 def refresh_finished_status(backup: EtcdBackup) -> EtcdBackupStatus:
-    """Confirm a final status for the current generation. `kubectl wait` ignores conditions of an older one."""
+    """Set the current generation in a final status. `kubectl wait` ignores conditions of an older generation."""
     update = {"observed_generation": backup.metadata.generation}
     conditions = tuple(condition.model_copy(update=update) for condition in backup.status.conditions)
     return backup.status.model_copy(update={**update, "conditions": conditions})
@@ -162,7 +162,7 @@ def _current_activity(observed: Observation) -> tuple[str, str]:
 
 
 def _has_never_started(observed: Observation) -> bool:
-    """Whether no attempt can have written to the store. A schedule replaces such a backup without deleting data."""
+    """Whether it is certain that no pod has written to the store. A schedule then has no stored data to delete."""
     has_failed_pods = observed.job is not None and bool(observed.job.status.get("failed"))
     if has_failed_pods or observed.backup.status.size is not None:
         return False

@@ -45,8 +45,8 @@ ROLLOUT_POLL_SECONDS, BLOCKED_POLL_SECONDS, STEADY_POLL_SECONDS = 1.0, 5.0, 10.0
 UNREACHABLE_POLL_SECONDS = 30.0
 #: Scales the steady poll interval with the number of bindings. With 1,000 bindings, each is polled once a minute.
 STEADY_POLL_SECONDS_PER_BINDING = 0.06
-#: If an API server used the desired etcd this recently, that data takes precedence over anything it wrote to another
-#: etcd since. This covers the steady poll interval for up to 2,000 bindings.
+#: If an external edit points an API server to another etcd, and it used the desired etcd this recently, the edit is
+#: undone without a data comparison. This time covers the steady poll interval for up to 2,000 bindings.
 RECENTLY_BOUND_SECONDS = 120.0
 #: How long to reuse a data comparison that blocks the change.
 COMPARISON_TTL_SECONDS = 60.0
@@ -55,7 +55,8 @@ COMPARISON_TTL_SECONDS = 60.0
 FORBIDDEN_GRACE_SECONDS = 120.0
 #: How long the agents or API servers of a migration may fail to respond before ReadyForCutover becomes False.
 RESPONSE_GRACE_SECONDS = 10.0
-#: How long a deletion waits to delete the agents of a migration. Those that remain never switch.
+#: How long a terminating binding tries to delete the node agents of an aborted migration. Agents that are left behind
+#: never switch their API servers.
 WITHDRAWAL_TIMEOUT = timedelta(minutes=10)
 #: Tells the user how to unblock a deletion.
 _RETAIN_HINT = "To delete the binding without reverting, set spec.deletionPolicy to Retain."
@@ -144,7 +145,11 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         await self._control_planes.forget(memory.key.namespace, memory.key.name)
 
     def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
-        """Keep a Bound condition that is False. Its reason can be the only record of a check that blocks the change."""
+        """Return the conditions that become Unknown when an object that the binding needs is too large to read.
+
+        A Bound condition that is False is kept, because its reason can be the only record of a check that blocks the
+        change.
+        """
         binding = KubeObject(raw)
         types = ("Ready",) if binding.condition("Bound").status == "False" else self.live_conditions
         return (*types, "ReadyForCutover") if "migration" in binding.spec else types
@@ -166,10 +171,11 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             await self._execute_migration(observed, desired, plan)
         except (Forbidden, Invalid) as error:
             plan = replace(plan, problem=_rejected(error))
-        except Unavailable as error:  # An API server that uses the fenced etcd received the request.
+        except Unavailable as error:  # The API server may still use the etcd whose writes the migration blocks.
             log.info("binding.write_failed", error=str(error))
         if migration.has_opened(observed):
-            # A load balancer keeps a connection on its API server, which may never leave the fenced etcd.
+            # Reconnect. A load balancer keeps a connection on one API server, which may never switch away from the
+            # migration's source etcd.
             await self.release(memory)
         await self._publish(memory, observed, build_migration_status(observed, desired, plan))
         if observed.is_standby or plan.steps:
@@ -186,14 +192,15 @@ class ApiServerBindingController(BaseController[BindingMemory]):
                 await self._executor.execute(observed, step)
                 message = f"Started an agent on node {step.node} that waits for the cutover."
                 self._events.emit(observed.raw, "Normal", "ConfiguringNode", message)
-        # Do not wait for a node that is down. Until this write, kubeadm join would add a member to the fenced etcd.
+        # Update kubeadm-config as soon as one node has switched, because another node may be down. Until this write,
+        # kubeadm join would add a member to the migration's source etcd.
         if plan.has_switched and desired is not None:
             patch = kubeadm_config_patch(observed.kubeadm_config, desired, observed.identity)
             if patch is not None:
                 await self._executor.patch_kubeadm_config(observed, patch)
 
     async def _withdraw_agents(self, observed: Observation) -> bool:
-        """Delete the waiting agents of a terminating binding. Return whether the deletion can continue."""
+        """Delete the node agents that wait for a migration. Return whether the binding's deletion can continue."""
         steps = migration.plan_withdrawal(observed)
         problem = observed.unreachable or check_cluster_uid(observed, None)
         if steps is not None and problem is None:

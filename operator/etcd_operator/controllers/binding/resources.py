@@ -1,6 +1,6 @@
 """Builds the agent pod that edits a node's kube-apiserver manifest, and the Secret that holds its task.
 
-Both are created in kube-system of the target cluster. The pod is named after the node, so two agents never edit the
+Both are created in kube-system of the kubeadm cluster. The pod is named after the node, so two agents never edit the
 same manifest. The completed pod is kept as a record of the last task applied to the node.
 """
 
@@ -21,7 +21,8 @@ AGENT_LABELS = purpose_labels(Purpose.NODE_AGENT)
 CONTAINER = "agent"
 #: Agent pod annotation with the requested image. An admission webhook may rewrite the image in the container spec.
 AGENT_IMAGE_ANNOTATION = f"{GROUP}/image"
-#: Annotation of an agent pod that waits for a migration: the fence ID of the attempt.
+#: Annotation on an agent pod that waits for a migration: the ID of the alarm with which that migration blocks writes
+#: (`core.etcd.fence`). Each cutover attempt has a new ID.
 AGENT_FENCE_ANNOTATION = f"{GROUP}/fence"
 
 _TASK_DIR = "/task"

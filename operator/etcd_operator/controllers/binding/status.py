@@ -118,7 +118,8 @@ def build_migration_status(
 ) -> ApiServerBindingStatus:
     """Build the status of a binding that has `spec.migration`.
 
-    Only the Standby stage publishes arguments. They claim the prefix, and keep a CA rotation from finishing.
+    `status.arguments` is set only in stage Standby, in which node agents wait to switch the API servers. Publishing the
+    arguments reserves the key prefix, and keeps a CA rotation of the EtcdCluster from finishing.
     """
     pods = _instances(observed, desired)
     ready_for_cutover = _ready_for_cutover(observed, plan)

@@ -1,4 +1,8 @@
-"""The EtcdMigration reconcile loop: observe, plan, execute, update the status."""
+"""The EtcdMigration reconcile loop: observe, plan, execute, update the status.
+
+A cutover blocks writes with an etcd alarm (the fence) while it copies the source etcd into the target EtcdCluster.
+`controllers.migration` defines the other terms.
+"""
 
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -21,14 +25,15 @@ from etcd_operator.runtime.controller import BaseController, Context, Key, Memor
 
 #: Watches report all progress of a cutover. This poll notices deadlines, and changes of the target's alarms.
 CUTOVER_POLL_SECONDS = 2.0
-#: The first poll interval before a cutover. No watch reports a change of the user's Secrets.
+#: The initial poll interval before a cutover. Polling is needed because no watch reports changes to the user's Secrets.
 PREFLIGHT_POLL_SECONDS = 10.0
 STEP_RETRY_SECONDS = 0.5
 
 
 @dataclass(kw_only=True, slots=True)
 class MigrationMemory(Memory):
-    #: See `Observation.unfinished_at`. Without it, a proof counts as old as its pod.
+    #: See `Observation.unfinished_at`. After an operator restart, the age of a verification result is measured from the
+    #: creation of its pod instead.
     unfinished_at: dict[str, datetime] = field(default_factory=dict)
 
 
@@ -83,7 +88,8 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         try:
             await self._write_status(key, observed.raw, status, status_events(observed.status, status), is_cached=True)
         except (Forbidden, Invalid) as error:
-            # Without a record, the operator can neither open the target nor lift the fence.
+            # The operator disarms the fence of the target or of the source only after it has recorded that decision in
+            # the status.
             self._on_object(key, observed.raw)
             command = observed.status.lift_fence_command
             message = sentences(
@@ -98,7 +104,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
     ) -> Result:
         delay = 0.0 if plan.steps else plan.requeue_after
         if status.phase in ACTIVE_PHASES:
-            # Clients cannot write, so this must not wait behind other work.
+            # Clients may be unable to write during these phases, so this reconcile must not wait behind other work.
             if delay is None:
                 delay = STEP_RETRY_SECONDS if has_errors else CUTOVER_POLL_SECONDS
             return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)
@@ -116,7 +122,10 @@ def _with_pod_history(memory: MigrationMemory, observed: Observation) -> Observa
 
 
 def _dependency_keys(migration: EtcdMigration) -> list[Key]:
-    """Return the operator's resources whose changes continue the migration. Pods and claims name it themselves."""
+    """Return the custom resources whose changes must trigger a reconcile of the migration.
+
+    Pods and claims are not listed, because their own metadata names the migration.
+    """
     metadata, attempt = migration.metadata, migration.status.attempt
     names = {"EtcdCluster": migration.spec.cluster_ref.name, "ApiServerBinding": metadata.name}
     if attempt:

@@ -1,4 +1,4 @@
-"""Sends the steps of an EtcdMigration to Kubernetes and to the target. Each is safe to repeat."""
+"""Executes the steps of an EtcdMigration against Kubernetes and the target EtcdCluster. Each is safe to repeat."""
 
 from collections.abc import Iterable
 
@@ -27,7 +27,10 @@ _RESOURCES = {**CLUSTER_KINDS, **OWN_KINDS}
 
 
 async def execute(context: Context, observed: Observation, steps: Iterable[Step]) -> list[KubeError | EtcdError]:
-    """Attempt every step, and return the errors. Lifting the fence must not depend on any other write."""
+    """Attempt every step, even after a failure, and return the errors.
+
+    During an abort, no failed write may prevent the creation of the pod that lets the source accept writes again.
+    """
     errors: list[KubeError | EtcdError] = []
     for step in steps:
         try:

@@ -1,6 +1,8 @@
 """Reads an EtcdMigration's objects and queries its target. The operator never connects to the source.
 
-All reads are live. A decision to open the target or to lift the fence must not rest on an outdated cache.
+All reads bypass the watch cache, because the decision whether the source or the target may accept writes must not rest
+on outdated objects. A fence is an etcd alarm that blocks writes (`core.etcd.fence`). `controllers.migration` defines
+the other terms.
 """
 
 import asyncio
@@ -46,7 +48,10 @@ TARGET_TIMEOUT_SECONDS = 1.5
 
 @dataclass(frozen=True, slots=True)
 class _ReadErrors:
-    """Collects failed reads in the phases in which they must not prevent a lift. In other phases, they are raised."""
+    """Collects failed reads during a cutover or its abort, and raises them in other phases.
+
+    An unreadable object must not keep the operator from aborting and disarming the source's fence.
+    """
 
     phase: str | None
     by_object: dict[str, str] = field(default_factory=dict)
@@ -84,7 +89,8 @@ class Observer:
         observed, secrets = await asyncio.gather(
             self._with_own_objects(observed, errors), self._read_secrets(migration, errors)
         )
-        # The restore is read first. Once it is gone, the cluster then shows whether its request was withdrawn.
+        # The EtcdCluster is read after the EtcdRestore. If the EtcdRestore is gone, the EtcdCluster is then recent
+        # enough to show whether the restore request was withdrawn.
         with errors.collect(ETCDCLUSTERS.kind, observed.cluster_name):
             observed = await self._with_cluster(observed)
         return replace(observed, secrets=secrets, unreadable=errors.by_object)
@@ -159,7 +165,7 @@ class Observer:
         return secrets
 
     async def _find_target_users(self, migration: EtcdMigration, cluster: Manifest) -> tuple[str, ...]:
-        """Return the bindings and the other cutovers that would lose their data."""
+        """Return the bindings and the other active migrations that would lose data if the target were overwritten."""
         namespace, name = migration.metadata.namespace, migration.spec.cluster_ref.name
 
         def describe_other_cutover(raw: Manifest) -> str | None:
@@ -220,7 +226,7 @@ class Observer:
         return endpoints
 
     async def _query(self, endpoint: Endpoint, *, count_keys: bool) -> TargetReport:
-        """Read the alarms before the keys, so that a fenced cluster cannot have gained a key since."""
+        """Query one member. The alarms are read first, so that the key count of a fenced cluster is final."""
         before = await self._etcd.status(endpoint, timeout=TARGET_TIMEOUT_SECONDS)
         alarms = await self._etcd.alarms(endpoint, timeout=TARGET_TIMEOUT_SECONDS)
         keys = (await self._etcd.count(endpoint, timeout=TARGET_TIMEOUT_SECONDS))[0] if count_keys else None
@@ -231,6 +237,10 @@ class Observer:
 
 
 def _is_usable(migration: EtcdMigration, raw: Manifest) -> bool:
-    """Whether the migration may change an object. A binding that it has handed over serves running API servers."""
+    """Whether the migration may change an object.
+
+    A binding without `spec.migration` serves running API servers. The migration may use such a binding only in the
+    phases Switching and Completed.
+    """
     is_handed_over = raw["kind"] == APISERVERBINDINGS.kind and not KubeObject(raw).spec.get("migration")
     return belongs_to(migration, raw) and (not is_handed_over or migration.status.phase in COMMITTED_PHASES)

@@ -1,4 +1,8 @@
-"""Builds the helper pods, the claim, the NetworkPolicy, the EtcdRestore and the ApiServerBinding of a migration."""
+"""Builds the helper pods, the claim, the NetworkPolicy, the EtcdRestore and the ApiServerBinding of a migration.
+
+A fence is an etcd alarm that blocks writes (`core.etcd.fence`). Lifting the fence disarms that alarm on the source. An
+attempt is one try at copying the source into the target EtcdCluster. `controllers.migration` defines the other terms.
+"""
 
 import math
 from dataclasses import dataclass
@@ -47,7 +51,8 @@ CONTAINER = "migration"
 #: The claim has this multiple of the database size, because the source can grow until it is fenced.
 _CLAIM_SIZE_FACTOR = 1.5
 _GIB = 2**30
-#: By default, Kubernetes evicts a pod from a failed node after five minutes. Only then is the pod replaced.
+#: Evict a pod from a failed node after five seconds instead of the default five minutes. The operator replaces the pod
+#: only after its eviction.
 _FAST_EVICTION_TOLERATIONS = tuple(
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 5}
     for taint in ("not-ready", "unreachable")
@@ -112,7 +117,11 @@ class Builder:
 
     @property
     def settings(self) -> HelperSpec:
-        """The user's settings for the pods. The source's fence must be lifted even after the target was deleted."""
+        """The target's settings for helper pods.
+
+        If the target was deleted, the settings come from an annotation on the migration, because a pod must still lift
+        the source's fence.
+        """
         if self.cluster is None:
             return recorded_settings(self.migration.metadata.annotations)
         return helper_settings(self.cluster.spec)
@@ -134,7 +143,7 @@ class Builder:
         )
         spec = {
             "restartPolicy": "OnFailure" if isinstance(task, LeasesTask) else "Never",
-            # After an abort, the final lift waits until the copy pod has stopped.
+            # Short, because an abort cannot finish until the copy pod has stopped.
             "terminationGracePeriodSeconds": 1,
             "securityContext": restricted_pod(AGENT_USER),
             "volumes": volumes,
@@ -171,7 +180,7 @@ class Builder:
     def policy(self) -> Manifest | None:
         """Build the pods' NetworkPolicy, or return None if the target disables NetworkPolicies.
 
-        The source is an address that the user chose, like a backup store, so the same limit applies to it.
+        The user chooses the source's address, like that of a backup store, so `spec.access.backupsTo` limits both.
         """
         access = self.cluster.spec.access if self.cluster else AccessSpec()
         if access.network_policy == "Disabled":
@@ -217,7 +226,8 @@ class Builder:
             "labels": {**extra.labels, MIGRATION_LABEL: owner.name, MANAGED_BY_LABEL: MANAGER},
             "annotations": {**extra.annotations, **annotations},
         }
-        # During a foreground deletion, the garbage collector would delete the pod that lifts the fence.
+        # A terminating migration does not own new objects. During a foreground deletion, the garbage collector would
+        # otherwise delete the pod that lifts the fence.
         if owner.deletion_timestamp is None:
             reference = {"apiVersion": API_VERSION, "kind": self.migration.kind, "name": owner.name, "uid": owner.uid}
             metadata["ownerReferences"] = [{**reference, "controller": True}]

@@ -1,4 +1,9 @@
-"""The observed state of an EtcdMigration, which is the only input to its rules and status."""
+"""The observed state of an EtcdMigration, which is the only input to its rules and status.
+
+A migration restores a snapshot of the source etcd into the target EtcdCluster. The restored data is called the copy. A
+fence is an etcd alarm that blocks writes (`core.etcd.fence`). The copy is "open" once its fence is disarmed.
+`controllers.migration` defines the other terms.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -26,11 +31,11 @@ from etcd_operator.core.migration.protocol import CheckReason
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TargetReport:
-    """The answer of one member of the target. A quorum has confirmed the alarms.
+    """The state of the target, as reported by one of its members. A quorum has confirmed the alarms.
 
     Attributes:
-        cluster_id: In hexadecimal. A restore changes it, so it tells the empty cluster from the copy.
-        keys: None if no decision needs the count, which is slow for a large copy.
+        cluster_id: In hexadecimal. A restore changes the ID, which distinguishes the empty cluster from the copy.
+        keys: The number of keys, or None if no decision needs it. Counting is slow for a large copy.
     """
 
     endpoint: Endpoint
@@ -75,12 +80,12 @@ class Observation:
     policy: KubeObject | None = None
     restore: EtcdRestore | None = None
     binding: ApiServerBinding | None = None
-    #: The objects of others that have a name which this migration needs, as "KIND NAME".
+    #: Objects that have a name which this migration needs, but that do not belong to it, as "KIND NAME".
     name_conflicts: tuple[str, ...] = ()
-    #: Until the phase Copying: the other objects that use the target, as "KIND NAME".
+    #: The bindings and other migrations that use the target, as "KIND NAME". Read only before the phase Copying.
     target_users: tuple[str, ...] = ()
-    #: By "KIND NAME", why an object could not be read. It then looks missing in the other fields. Only the phases that
-    #: can lead to a lift continue with such an observation.
+    #: Why an object could not be read, by "KIND NAME". The other fields show that object as missing. This is set only
+    #: while a cutover can be aborted or is being aborted. In other phases, a failed read fails the reconcile.
     unreadable: Mapping[str, str] = field(default_factory=dict)
     #: Why the API server rejected a step of this reconcile, or "".
     rejection: str = ""
@@ -128,7 +133,7 @@ class Observation:
 
     @property
     def source(self) -> SourceStatus:
-        """The pinned source. It is recorded before the phase Copying."""
+        """The source as the last check found it. It is recorded before the phase Copying."""
         assert self.status.source is not None
         return self.status.source
 
@@ -155,7 +160,7 @@ class Observation:
 
     @property
     def has_loaded_copy(self) -> bool:
-        """Whether the target's members have switched to the copy, even if they have left it since."""
+        """Whether the target's members have ever switched to the copy, even if they no longer serve it."""
         return self._is_in_history(rollback=False)
 
     @property
@@ -183,7 +188,8 @@ class Observation:
         if self.target is None:
             return self._has_pod_seen_copy_open
         if self.copy_cluster_id is None:
-            # The target does not report the copy's ID while a rollback is pending. Only the copy has keys.
+            # The target does not report the copy's ID while a rollback is pending. It was empty before the restore, so
+            # any key shows that it serves the copy.
             has_copy = self.progress is not None and self.has_loaded_copy and not self.has_rolled_back
             return has_copy and bool(self.target.keys) and not self.is_target_fenced
         if self.target.cluster_id != self.copy_cluster_id:
@@ -200,7 +206,10 @@ class Observation:
 
 
 def belongs_to(migration: EtcdMigration, raw: Manifest) -> bool:
-    """Return whether the migration created the object. An orphaning deletion would remove an owner reference."""
+    """Return whether the migration created the object.
+
+    This checks an annotation, because deleting the migration with --cascade=orphan removes owner references.
+    """
     return KubeObject(raw).annotations.get(MIGRATION_UID) == migration.metadata.uid
 
 

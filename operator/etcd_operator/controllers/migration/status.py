@@ -1,4 +1,8 @@
-"""Computes the status and the events of an EtcdMigration from one observation and its plan."""
+"""Computes the status and the events of an EtcdMigration from one observation and its plan.
+
+A fence is an etcd alarm that blocks writes (`core.etcd.fence`). Opening the target disarms the target's fence, and
+lifting disarms the source's fence. `controllers.migration` defines the other terms.
+"""
 
 import shlex
 from collections.abc import Iterator
@@ -12,7 +16,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: The phases in which the source may be fenced, and the target has not opened.
+#: The phases in which the source may be fenced, and the target does not accept writes yet.
 _FENCED_PHASES = ("Copying", "Restoring", "Verifying")
 _PREFLIGHT_PHASES = ("Checking", "Blocked", "ReadyForCutover")
 
@@ -52,11 +56,14 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
 
 
 def lift_command(observed: Observation, status: EtcdMigrationStatus) -> str:
-    """Return the command that lifts the fence, for a directory that has the keys of the source's Secrets as files."""
+    """Return the etcdctl command that disarms the source's fence.
+
+    The user must run it in a directory that has one file for each key of the Secrets in `spec.source`.
+    """
     assert status.source is not None
     source = observed.migration.spec.source
     endpoints = lift_connection(observed.migration, status.source).endpoints
-    # The source chooses the URLs that its members advertise.
+    # The URLs are quoted, because they include untrusted ones that the source's members advertise.
     words = ["etcdctl", shlex.quote(f"--endpoints={','.join(endpoints)}")]
     if source.tls_ref:
         secret = observed.secrets.get(source.tls_ref.name)
@@ -80,24 +87,24 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
             yield from (blocker.message for blocker in status.blockers[:3])
         case "ReadyForCutover":
             yield f"The checks passed. A cutover stops all writes for an estimated {status.estimated_downtime}."
-            yield "Busy nodes and slow volumes make it longer."
+            yield "Busy nodes and slow volumes extend this time."
             yield "Review status.warnings, then set spec.cutover to true."
         case "Preparing":
             yield "Preparing the cutover. The source still accepts writes."
         case "Copying":
-            yield "Fencing the source and saving its snapshot."
+            yield "Fencing the source to block its writes, and saving its snapshot."
         case "Restoring":
             yield f"The source is fenced. Loading its snapshot into {target}."
         case "Verifying":
             yield f"The source is fenced. Comparing it with {target}."
         case "Switching" if status.opened_at is None and (plan.problem or plan.waiting):
-            yield f"The operator cannot open {target} yet."
+            yield f"The operator cannot enable writes on {target} yet."
             if plan.problem is None or plan.problem.reason != MigrationReason.OPEN_BLOCKED:  # It has its own advice.
                 yield "Do not lift the source's fence."
         case "Switching" if status.opened_at is None:
-            yield f"Opening {target}. Do not lift the source's fence."
+            yield f"Enabling writes on {target}. Do not lift the source's fence."
             command = f"kubectl etcd ctl -n {observed.migration.metadata.namespace} {observed.cluster_name}"
-            yield f"If the operator is unavailable, open the target with `{command} -- alarm disarm`."
+            yield f"If the operator is unavailable, enable them with `{command} -- alarm disarm`."
         case "Switching":
             yield f"{target} accepts writes. Do not lift the source's fence."
         case "Completed":
@@ -139,8 +146,8 @@ def _lasting_problem(status: EtcdMigrationStatus) -> Problem | None:
         return Problem(reason=cause.reason, message=cause.message)
     if status.phase in COMMITTED_PHASES and status.verification is None:
         message = (
-            "Someone opened the target before the operator had accepted the verification. Check that it has the "
-            "source's last writes, and that the source is still fenced."
+            "Someone disarmed the alarm that blocked writes to the target before the operator had finished verifying "
+            "the data. Check that the target has the source's last writes, and that the source is still fenced."
         )
         return Problem(reason=MigrationReason.OPENED_BY_HAND, message=message)
     return None
@@ -164,7 +171,7 @@ def _fenced_condition(status: EtcdMigrationStatus) -> ConditionState:
     if phase in COMMITTED_PHASES and status.verification:
         message = (
             f"The source rejected writes at {timestamp(status.verification.verified_at)}, when it was compared with "
-            "the target. The operator does not check it after the target has opened."
+            "the target. The operator does not check the source once the target accepts writes."
         )
         return ConditionState("SourceFenced", "True", phase, message)
     if phase in ("Restoring", "Verifying"):
@@ -179,7 +186,7 @@ def _degraded_condition(problem: Problem | None) -> ConditionState:
 
 
 def status_events(before: EtcdMigrationStatus, after: EtcdMigrationStatus) -> list[Event]:
-    """Return an event for a new phase, for the opening of the target, and for a new problem."""
+    """Return the events for a new phase, for a target that has begun to accept writes, and for a new problem."""
     events = transition_events(before.conditions, after.conditions, "Ready", warning=False)
     if after.opened_at and not before.opened_at:
         events.append(Event(type="Normal", reason="TargetOpened", message="The target accepts writes."))

@@ -1,1 +1,1 @@
-"""Reconciles EtcdRestores. The EtcdCluster controller does the work."""
+"""Reconciles EtcdRestores. This controller requests each restore, and the EtcdCluster controller performs it."""

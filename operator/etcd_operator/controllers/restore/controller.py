@@ -1,4 +1,7 @@
-"""The EtcdRestore reconcile loop: observe, plan, execute, update the status."""
+"""The EtcdRestore reconcile loop: observe, plan, execute, update the status.
+
+The controller requests a restore by writing an annotation on the EtcdCluster, and withdraws the request by removing it.
+"""
 
 import structlog
 
@@ -39,7 +42,7 @@ class EtcdRestoreController(BaseController[Memory]):
         return await self.sync(memory, raw)  # A deleted restore needs the same cleanup as a finished one.
 
     async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
-        """Skip a finished restore. Every step of a running restore is planned from live reads."""
+        """Skip a finished restore. Every step of a running restore is planned from uncached reads."""
         if not is_finalized(EtcdRestore.model_validate(raw)):
             return None
         self._set_dependencies(memory)
@@ -113,8 +116,8 @@ class EtcdRestoreController(BaseController[Memory]):
     async def _clean_up(self, observed: Observation) -> None:
         """Withdraw the request of a finished or deleted restore, then remove the finalizer.
 
-        Before the cutover, withdrawing cancels the restore. A failed request is also withdrawn, because it could
-        succeed much later and restore old data unexpectedly.
+        Until the members switch to the restored data, withdrawing cancels the restore. A failed request is also
+        withdrawn, because it could succeed much later and restore old data unexpectedly.
         """
         if observed.request:
             await execute.set_request(self._kube, observed, None)

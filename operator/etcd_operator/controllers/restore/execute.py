@@ -17,7 +17,8 @@ from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_SOU
 async def set_request(kube: Kube, observed: Observation, request: RestoreRequest | None) -> None:
     """Annotate the EtcdCluster with the request, or withdraw the request if it is None.
 
-    Raises `Conflict` if the EtcdCluster changed, because another request or the cutover may have started.
+    Raises `Conflict` if the EtcdCluster changed since it was read. Another restore may have been requested, or the
+    members may have begun to switch to the restored data.
     """
     assert observed.cluster is not None
     metadata = observed.cluster.metadata

@@ -87,7 +87,7 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
 
 
 async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | None:
-    """See `Observation.identity`. Only the public keys are kept."""
+    """Read the Secret in `spec.decryption`, until the restore is requested. Only the public keys are kept."""
     decryption = observed.restore.spec.decryption
     if decryption is None or observed.request or observed.progress:
         return None
@@ -97,7 +97,7 @@ async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | 
 
 
 async def _find_schedule_recipients(kube: Kube, observed: Observation) -> tuple[str, ...]:
-    """Return the recipients of the cluster's first schedule that has only valid ones, or () if there is none."""
+    """Return the public keys of the cluster's first EtcdBackupSchedule with valid encryption, or () if none has it."""
 
     def recipients_of(manifest: Manifest) -> tuple[str, ...] | None:
         spec = EtcdBackupSchedule.model_validate(manifest).spec
@@ -109,7 +109,10 @@ async def _find_schedule_recipients(kube: Kube, observed: Observation) -> tuple[
 
 
 async def _find_damaged_backup(kube: Kube, observed: Observation) -> Manifest | None:
-    """See `Observation.damaged_backup`. The digest rules out a different backup that has the same name."""
+    """Return the source EtcdBackup if this restore found its data damaged but its status is still Completed.
+
+    The digest rules out a different backup that has the same name.
+    """
     if not observed.damage or not isinstance(observed.source, RestoreSource) or not observed.source.location.name:
         return None
     raw = await kube.get(ETCDBACKUPS, observed.restore.metadata.namespace, observed.source.location.name)

@@ -1,7 +1,8 @@
 """Chooses the next step of an EtcdRestore. The first rule that returns a step wins.
 
-The EtcdCluster holds the request in an annotation and its progress in the status, so a restore resumes after an
-operator crash. Preconditions are checked before the request is submitted. After that, the EtcdCluster is in control.
+An in-place restore is requested with an annotation on the EtcdCluster, whose status reports the progress. A restore
+therefore resumes after an operator crash. These rules check the preconditions and submit the request. The EtcdCluster
+controller does the rest, including the cutover, in which the members switch to the restored data.
 """
 
 from collections.abc import Callable
@@ -81,7 +82,7 @@ def plan_next_step(observed: Observation) -> RestoreStep:
 
 
 def _skip_finished_request(observed: Observation) -> RestoreStep | None:
-    """Skip a request that finished before this object was created."""
+    """Skip a recreated EtcdRestore if an earlier object with the same name, cluster and backup has finished."""
     if _has_started(observed):
         return None
     request_id = observed.restore.request_id
@@ -93,18 +94,19 @@ def _skip_finished_request(observed: Observation) -> RestoreStep | None:
         if rollback:
             reason = RestoreReason.ALREADY_ROLLED_BACK
     elif request_id in history:
-        outcome = "ran"
+        outcome = "already ran"
         # The history records the cutover. The verification of the restored data follows it and can fail.
         if not rollback and observed.progress and observed.progress.phase == "Completed":
             reason = RestoreReason.ALREADY_RESTORED
     elif request_id + ABANDONED_SUFFIX in history:
         outcome = "failed or was canceled"
     elif is_marked_finished(observed.restore):
-        outcome = "finished"
+        outcome = "already finished"
     else:
         return None
     message = (
-        f"An EtcdRestore with this name and backup {outcome} earlier, so this one changed no data. "
+        "This restore was skipped and changed no data, because an earlier EtcdRestore with the same name and the same "
+        f"backup {outcome}. "
         "To restore again, create an EtcdRestore with a different name."
     )
     if reason is RestoreReason.ALREADY_FINISHED:
@@ -133,9 +135,12 @@ def _check_cluster_exists(observed: Observation) -> RestoreStep | None:
 
 
 def _check_cluster_blocked(observed: Observation) -> RestoreStep | None:
-    """Wait while the cluster cannot use its records. Its restore status and history may be outdated then."""
+    """Wait while the state that the operator stored for the cluster is unreadable, or was copied from another cluster.
+
+    The EtcdCluster's restore status and history may be outdated during that time.
+    """
     if observed.request and observed.request.rollback != observed.restore.spec.rollback:
-        return None  # A canceled request must be withdrawn before the cluster resumes.
+        return None  # spec.rollback changed. Update the request now, before the cluster can act on the old one.
     for condition in observed.cluster.status.conditions if observed.cluster else ():
         if condition.reason in (Reason.RECORD_UNREADABLE, Reason.COPIED_DATA):
             message = f"EtcdCluster {observed.cluster_name} is blocked: {condition.message}"
@@ -167,7 +172,7 @@ def _plan_rollback(observed: Observation) -> RestoreStep | None:
 
 
 def _check_rollback_rejected(observed: Observation) -> RestoreStep | None:
-    """Report a rollback that the EtcdCluster rejected. Any other failure belongs to the restore."""
+    """Report a rollback that the EtcdCluster rejected. A failure with another reason concerns the restore itself."""
     if observed.progress is None or observed.progress.reason != ROLLBACK_FAILED:
         return None
     message = f"The rollback failed: {sentences(observed.progress.message)}"
@@ -225,7 +230,10 @@ def _target_version(observed: Observation) -> str:
 
 
 def _check_identity(observed: Observation) -> RestoreStep | None:
-    """Wait for a matching private key. For a location, only the program that downloads the backup can compare it."""
+    """Wait until `spec.decryption` has a private key for an encrypted backup.
+
+    With `spec.from.location`, the backup's public keys are unknown here, so the pod that downloads it checks the key.
+    """
     assert isinstance(observed.source, RestoreSource)
     problem = identity_problem(
         observed.source.location.stored_name, observed.source.recipients or (), observed.identity
@@ -292,7 +300,10 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> RestoreStep 
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
-    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`, except due to a quota or a fence."""
+    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`.
+
+    A cluster that is only read-only, because of its quota or because a migration blocks writes, is not down.
+    """
     available = find_condition(cluster.status.conditions, "Available")
     if available is None or available.status != "False" or available.reason in _READ_ONLY_REASONS:
         return False
@@ -316,7 +327,10 @@ def _check_name_conflict(observed: Observation) -> RestoreStep | None:
     name = observed.cluster_name
     message = f"EtcdCluster {name} already exists. Choose another name, or restore it in place with spec.clusterRef."
     if not observed.cluster.status.bootstrap:
-        message = f"EtcdCluster {name} already exists but has not bootstrapped. Delete it to let this restore continue."
+        message = (
+            f"EtcdCluster {name} already exists but has not bootstrapped. Delete it to let this restore continue, "
+            "unless its volumes have data that you need."
+        )
     return Problem(reason=RestoreReason.CLUSTER_ALREADY_EXISTS, message=message)
 
 

@@ -1,4 +1,8 @@
-"""The observed state of an EtcdRestore, which is the only input to its rules and status."""
+"""The observed state of an EtcdRestore, which is the only input to its rules and status.
+
+The request is the annotation with which an EtcdRestore asks the EtcdCluster to restore or roll back. The cutover is the
+moment when the members switch to the restored data. The safety snapshot is a backup of the data before the restore.
+"""
 
 import hashlib
 from collections.abc import Mapping
@@ -29,7 +33,7 @@ class SafetySnapshot:
     name: str
     phase: Literal["Pending", "Running", "Completed", "Failed"]
     message: str
-    #: While the backup makes no progress: when it was requested. Otherwise None.
+    #: If the backup is not making progress, the time when it was requested. Otherwise None.
     stalled_since: datetime | None = None
 
 
@@ -51,7 +55,7 @@ class Observation:
     blocking_restore: str = ""
     #: The Secret in `spec.decryption`. It is read only until the restore is requested.
     identity: IdentitySecret | None = None
-    #: The recipients of a schedule of the cluster. They are read only until the safety snapshot exists.
+    #: The public keys that an EtcdBackupSchedule of the cluster encrypts for. Read until the safety snapshot exists.
     schedule_recipients: tuple[str, ...] = ()
 
     @property
@@ -94,7 +98,7 @@ class Observation:
         progress = self.progress
         if progress is None or progress.reason != ErrorCode.BACKUP_DAMAGED:
             return ""
-        # The user can point a new EtcdCluster at another backup.
+        # The error may concern another backup, because the user can edit spec.bootstrap.from of a new EtcdCluster.
         is_our_backup = isinstance(self.source, RestoreSource) and progress.backup == self.source.location.stored_name
         return (progress.error or progress.message) if is_our_backup else ""
 
@@ -102,7 +106,7 @@ class Observation:
     def snapshot_recipients(self) -> tuple[str, ...]:
         """The public keys that a new safety snapshot is encrypted for. Empty if nothing indicates encryption.
 
-        The schedule comes first, because the source may be encrypted for a retired key or for that of another cluster.
+        The schedule's keys take precedence, because the source backup may use a retired key or another cluster's key.
         """
         if self.schedule_recipients:
             return self.schedule_recipients
@@ -153,7 +157,7 @@ def is_finished(restore: EtcdRestore) -> bool:
 
 
 def is_marked_finished(restore: EtcdRestore) -> bool:
-    """Return whether the object's annotation records its own request as finished. A renamed copy is a new request."""
+    """Return whether an annotation marks the restore as finished. The mark is not valid on a copy with another name."""
     return restore.metadata.annotations.get(FINISHED_REQUEST) == restore.request_id
 
 
@@ -165,7 +169,8 @@ def read_restore_request(cluster: EtcdCluster | None) -> RestoreRequest | None:
 def other_restore_ids(cluster: EtcdCluster, own_id: str) -> tuple[str, ...]:
     """Return the IDs of other restores that are requested or in progress on the EtcdCluster."""
     request, progress = read_restore_request(cluster), cluster.status.restore
-    # After the cutover, a restore without a request does not block others. Without a quorum it would never finish.
+    # A restore whose request was withdrawn blocks others only until its cutover. After that, it would block them
+    # forever if the restored cluster never reached a quorum.
     in_progress = progress is not None and progress.phase in ("Stopping", "RollingBack") and progress.cluster_id is None
     request_ids = (request.id if request else "", progress.id if progress and in_progress else "")
     return tuple(request_id for request_id in dict.fromkeys(request_ids) if request_id and request_id != own_id)

@@ -60,7 +60,7 @@ def build_status(observed: Observation, step: RestoreStep) -> EtcdRestoreStatus:
 
 
 def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
-    """Compare a final outcome with a changed spec. `kubectl wait` ignores conditions of an older generation."""
+    """Update a finished restore's conditions after a spec change. `kubectl wait` ignores older generations."""
     status = observed.restore.status
     generation = observed.restore.metadata.generation
     restored = find_condition(status.conditions, "Restored")
@@ -113,7 +113,7 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
     if problem.reason != RestoreReason.CANNOT_ROLL_BACK:
         return _PHASE_BY_REASON.get(problem.reason, "Pending")
     if observed.progress and observed.progress.cluster_id:
-        return "Failed"  # The rollback failed after its cutover, so the restored data is no longer served.
+        return "Failed"  # The members have already switched back, so the restored data is no longer served.
     # Return to the phase from before the rollback request, which may have changed it to Pending or RollingBack.
     # Otherwise the restore would never finish, and its request would block all other restores.
     if previous.phase in FINISHED_RESTORE_PHASES:

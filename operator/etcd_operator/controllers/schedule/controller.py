@@ -1,7 +1,8 @@
 """The EtcdBackupSchedule reconcile loop: observe, plan, execute, update the status.
 
-The controller keeps no essential state in memory and does not poll between runs. A schedule is requeued for its next
-run and whenever its EtcdCluster or one of its EtcdBackups changes.
+A run is one scheduled time, for which the controller creates one EtcdBackup. The controller keeps no essential state in
+memory and does not poll between runs. A schedule is requeued for its next run and whenever its EtcdCluster or one of
+its EtcdBackups changes.
 """
 
 from collections.abc import Iterable
@@ -50,14 +51,14 @@ class EtcdBackupScheduleController(BaseController[Memory]):
     live_conditions = ("Ready", "UpToDate", "Degraded")
 
     def dependents(self, key: Key) -> Iterable[Key]:
-        """An EtcdBackup belongs to a schedule by its name, even if the backup is new."""
+        """Return the schedules to requeue. An EtcdBackup's name identifies its schedule, even if the backup is new."""
         if key.kind != "EtcdBackup":
             return super().dependents(key)
         schedule = Key(self.kind, key.namespace, parse_schedule_name(key.name))
         return [schedule] if schedule in self._memories else []
 
     async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
-        """Wait for the next run if nothing is due. A backup is created or deleted only after a live read."""
+        """Wait for the next run if nothing is due. A backup is created or deleted only after an uncached read."""
         observed = await self._observe(memory, self._cache, raw)
         try:
             timetable = _validated_timetable(observed.schedule)
@@ -114,7 +115,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         manifest = build_backup(observed.schedule, run)
         name = manifest["metadata"]["name"]
         restore = observed.cluster.restore
-        if restore and restore.phase in ("Stopping", "Starting", "RollingBack"):  # A cutover changes the cluster ID.
+        if restore and restore.phase in ("Stopping", "Starting", "RollingBack"):  # The cluster ID is about to change.
             return observed, run_not_started("The next backup is waiting for a restore to finish.")
         try:
             created = parse_backup_record(await self._kube.create(manifest))
@@ -142,7 +143,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
     async def _delete(self, namespace: str, record: BackupRecord) -> None:
         """Delete an EtcdBackup and its stored data. A backup that never started has no data.
 
-        The deletion policy is set only now, so that deleting the namespace by mistake does not empty the store.
+        `spec.deletionPolicy` changes to Delete only now, so that deleting the namespace by mistake keeps stored data.
         """
         try:
             if not record.pending and (

@@ -1,4 +1,7 @@
-"""Checks of the current and the target etcd that the binding controller and the node agent share."""
+"""Checks whether an API server can safely switch from its current etcd to an EtcdCluster.
+
+The ApiServerBinding controller and the agent on a control plane node share these checks.
+"""
 
 from collections.abc import Mapping
 

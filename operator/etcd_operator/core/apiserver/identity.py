@@ -11,15 +11,15 @@ from etcd_operator.core.kube.names import Manifest, Names
 
 #: Tenants choose the hashed values, so finding another input with the same hash must be infeasible.
 _HASH_CHARS = 24
-#: What remains of the 64 characters of a common name (RFC 5280, ub-common-name).
+#: A common name has at most 64 characters (RFC 5280, ub-common-name). This many remain for the namespace and name.
 _READABLE_CHARS = 31
-#: The name of an entry of `spec.clients` cannot contain a colon.
+#: Matches no user from an EtcdCluster's `spec.clients`, because those names cannot contain a colon.
 _USER_PATTERN = re.compile(f"binding:.{{1,{_READABLE_CHARS}}}:[0-9a-f]{{{_HASH_CHARS}}}")
 
 
 @dataclass(frozen=True, kw_only=True, order=True, slots=True)
 class BindingIdentity:
-    """Identifies an API server to etcd. A binding that is recreated with the same name and prefix keeps it."""
+    """Identifies an API server to etcd. A binding that is recreated with the same name and prefix is the same user."""
 
     namespace: str
     name: str

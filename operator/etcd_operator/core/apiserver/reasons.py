@@ -25,7 +25,7 @@ class Reason(StrEnum):
     ENDPOINT_UNREACHABLE = "EndpointUnreachable"
     CLUSTER_ID_MISMATCH = "ClusterIDMismatch"
 
-    # The target cannot be found or configured.
+    # The API servers in `spec.target` cannot be found or configured.
     TARGET_NOT_FOUND = "TargetNotFound"
     CONTAINER_NOT_FOUND = "ContainerNotFound"
     CONTROL_PLANE_NOT_FOUND = "ControlPlaneNotFound"

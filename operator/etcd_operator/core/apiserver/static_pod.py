@@ -19,7 +19,7 @@ from etcd_operator.core.kube.names import Manifest
 _PLAIN_SCALAR = re.compile(r"(?:--)?[/A-Za-z][-\w./:=,]*", re.ASCII)
 _YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 
-#: For a static pod or kubeadm's ClusterConfiguration, which have about 5 KiB and 300 values.
+#: Parsing limits for a static pod or kubeadm's ClusterConfiguration. Both typically have about 5 KiB and 300 values.
 MANIFEST_BUDGET = Budget(max_bytes=32 * KIB, max_values=2000, max_depth=24)
 
 #: kube-apiserver's default readiness endpoint.

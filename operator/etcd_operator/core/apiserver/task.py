@@ -1,4 +1,8 @@
-"""The JSON task and result that the operator exchanges with the control plane node agent (`agent.apiserver`)."""
+"""The JSON task and result that the operator exchanges with the control plane node agent (`agent.apiserver`).
+
+The agent is a pod that edits a node's kube-apiserver manifest to use the target etcd instead of the current one. During
+an EtcdMigration, both etcd clusters have a fence, which is an alarm that blocks writes (`core.etcd.fence`).
+"""
 
 import hashlib
 import json
@@ -51,12 +55,13 @@ class TaskInvalidError(Exception):
 
 
 class Cutover(_Message):
-    """Makes the agent wait until a migration opens the target.
+    """Makes the agent wait until a migration has copied the data to the target etcd and disarmed the target's fence.
 
     Attributes:
-        fence_id: The fence that the current etcd must have at the switch, in hex.
+        fence_id: Member ID of the migration's fence alarm, in hex. The agent switches the API server only while the
+            current etcd has this alarm, which ensures that the target lacks no writes.
         source_cluster_id: Cluster ID of the current etcd, in hex.
-        cluster_uid: UID of the kube-system namespace, by which the agent recognizes the copy.
+        cluster_uid: UID of the kube-system namespace. The agent looks for it in the target to recognize the data.
     """
 
     fence_id: Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
@@ -65,10 +70,14 @@ class Cutover(_Message):
 
 
 class Heartbeat(_Message):
-    """A line in the log of an agent that has a `Cutover`. A fenced cluster cannot update the status of a pod.
+    """A status line that an agent with a `Cutover` writes to its log.
 
-    `problem` says why the agent does not switch although the target has opened, or is "". `sees_fence` says whether
-    the agent's last request to the source found the fence. An agent that cannot find it does not switch.
+    The operator reads the log, because Kubernetes cannot update the status of a pod while its etcd is fenced.
+
+    Attributes:
+        problem: Why the agent does not switch the API server although the target accepts writes, or "".
+        sees_fence: Whether the agent's last request to the current etcd found the fence. The agent does not switch
+            unless it finds the fence.
     """
 
     state: Literal["Waiting", "Switching"]
@@ -93,6 +102,7 @@ class Task(_Message):
         observed_flags: The etcd flags that the operator observed, as returned by `arguments.flags`.
         known_endpoints: Addresses that are known to belong to the target etcd.
         cluster_id: Cluster ID of the target etcd in hex, or "" if unknown.
+        accept_different_data: Switch without comparing the data of the current and the target etcd.
         verify_target: Require the target endpoints to respond, report that cluster ID, and have the same data.
         require_same_etcd: Require the target endpoints to belong to the current etcd, which other API servers use.
         ready_timeout_seconds: Seconds to wait for the API server to become ready.
@@ -121,7 +131,7 @@ class Task(_Message):
         return flags
 
     def digest(self, files: Mapping[str, bytes]) -> str:
-        """Hash the desired settings and certificate files. The previous and original flags are excluded."""
+        """Hash the desired settings and certificate files. The observed and original flags are excluded."""
         annotations = {name: value for name, value in self.annotations.items() if name != ORIGINAL_ARGUMENTS_ANNOTATION}
         file_hashes = {name: hashlib.sha256(value).hexdigest() for name, value in files.items()}
         actions = self.model_dump(include={"cutover", "retire_stacked_etcd"})

@@ -1,4 +1,8 @@
-"""Checks age keys, for the controllers and for the agent. No message contains an identity or an invalid recipient."""
+"""Checks the keys of backups that are encrypted with the tool age.
+
+In age's terms, an identity is a private key, and a recipient is a public key. No message contains an identity. No
+message contains an invalid recipient either, because it could be a private key that was entered by mistake.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -12,7 +16,8 @@ import pyrage
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.problem import Problem, list_names
 
-#: A safety snapshot can be encrypted for all identities of a Secret, so this must not exceed `MAX_RECIPIENTS`.
+#: Limit for the identities in one Secret. The safety snapshot, which saves the current data before a restore, can be
+#: encrypted for all of them. This value must therefore not exceed `api.encryption.MAX_RECIPIENTS`.
 MAX_IDENTITIES = 32
 _MAX_LISTED_RECIPIENTS = 3
 _IDENTITY_LINE = re.compile(rb"^[ \t]*(AGE-SECRET-KEY-1[0-9A-Z]{58})[ \t\r]*$", re.MULTILINE)
@@ -31,7 +36,7 @@ class IdentitySecret:
 
 
 def parse_identities(files: Iterable[bytes]) -> list[pyrage.x25519.Identity]:
-    """Return the valid identities in files from age-keygen. It stops after one more than `MAX_IDENTITIES`."""
+    """Return the valid identities in files from age-keygen. Read at most `MAX_IDENTITIES` + 1, to detect an excess."""
     lines = (match[1].decode() for content in files for match in _IDENTITY_LINE.finditer(content))
     identities = []
     for line in islice(lines, MAX_IDENTITIES + 1):
@@ -62,9 +67,9 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
     """
     if secret is None:
         message = (
-            f"Backup {backup} is encrypted, and no private key was provided. Name a Secret with the key in"
-            " spec.decryption.identityRef of the EtcdRestore, or spec.bootstrap.decryption.identityRef of a new"
-            f" EtcdCluster. The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
+            f"Backup {backup} is encrypted, and no private key was provided. Store the key in a Secret. Name that"
+            " Secret in spec.decryption.identityRef of the EtcdRestore, or spec.bootstrap.decryption.identityRef of a"
+            f" new EtcdCluster. The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
         )
         return Problem(reason=RestoreReason.IDENTITY_REQUIRED, message=message) if recipients else None
     if not secret.recipients:

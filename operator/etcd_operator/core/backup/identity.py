@@ -1,8 +1,8 @@
-"""Which stored backup belongs to an EtcdBackup.
+"""Decides which backup in a store belongs to an EtcdBackup object.
 
-The ID of a stored backup is the UID of the EtcdBackup that wrote it. A recreated EtcdBackup has a new UID, so a
-finished EtcdBackup keeps the ID in an annotation. The annotation includes the namespace and name. A copy with another
-namespace or name therefore cannot claim or delete the original's data.
+The ID of a stored backup is the UID of the EtcdBackup that wrote it. An EtcdBackup that is exported and created
+again gets a new UID, so a finished EtcdBackup keeps the ID in an annotation. The annotation includes the namespace and
+name. A copy with another namespace or name therefore cannot claim or delete the original's data.
 """
 
 import re
@@ -34,8 +34,9 @@ def stored_backup_id(backup: EtcdBackup) -> str:
 def owns_stored_backup(backup: EtcdBackup) -> bool:
     """Return whether `deletionPolicy: Delete` applies to the stored backup.
 
-    The original of a recreated object may still exist in another Kubernetes cluster. The user's consent names the UID,
-    so that it does not carry over to the next import.
+    The original of a recreated object may still exist in another Kubernetes cluster. A recreated object therefore owns
+    the data only if the user sets the `OWNS_STORED_BACKUP` annotation to the object's UID. That consent does not carry
+    over if the object is recreated again, because the UID changes.
     """
     return not is_recreated(backup) or backup.metadata.annotations.get(OWNS_STORED_BACKUP) == backup.metadata.uid
 

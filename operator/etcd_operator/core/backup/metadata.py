@@ -1,6 +1,7 @@
 """The manifest that is stored next to a backup's data.
 
-The manifest is written last. A backup exists only once it has one, and the manifest decides who owns the name.
+The manifest is a JSON file that is written after the data. A backup exists only once it has a manifest. If several
+EtcdBackups use the same name in a store, the name belongs to the one whose UID is in the manifest.
 """
 
 import hashlib
@@ -75,7 +76,7 @@ class BackupManifest:
         return data_name(self.name, self.backup, encrypted=bool(self.recipients))
 
     def to_result(self) -> dict[str, Any]:
-        """Return the fields for a termination message, which is too small for the recipients."""
+        """Return the fields for the agent's termination message. The recipients are omitted, as they may not fit."""
         return {name: value for name, value in asdict(self).items() if name != "recipients"}
 
     def to_json(self) -> str:

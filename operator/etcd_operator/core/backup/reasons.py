@@ -42,7 +42,11 @@ class BackupReason(StrEnum):
 
 
 class RestoreReason(StrEnum):
-    """Condition reasons of an EtcdRestore. While the EtcdCluster processes the request, the reason is the phase."""
+    """Condition reasons of an EtcdRestore.
+
+    An EtcdRestore submits a request to its EtcdCluster as an annotation. While the EtcdCluster processes the request,
+    the reason is the name of the current phase instead of one of these values.
+    """
 
     AS_EXPECTED = "AsExpected"
     # Before the request is submitted.
@@ -72,7 +76,7 @@ class RestoreReason(StrEnum):
     BOOTSTRAP_FAILED = "BootstrapFailed"
     SUPERSEDED = "Superseded"
     CANNOT_ROLL_BACK = "CannotRollBack"
-    # The object was recreated after its request had succeeded, or had ended in another way.
+    # The EtcdRestore was recreated after its request had ended. The first reason is for success, the second otherwise.
     ALREADY_RESTORED = "AlreadyRestored"
     ALREADY_FINISHED = "AlreadyFinished"
     # The same two cases with `spec.rollback: true`.

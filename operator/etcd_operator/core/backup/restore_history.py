@@ -1,6 +1,7 @@
 """Entries of a cluster's restore history, which prevents a finished restore from running again.
 
-The history is a set that only grows. It is stored as a comma-separated annotation (`names.RESTORE_HISTORY`):
+The history is a set that only grows. It is stored as a comma-separated annotation (`names.RESTORE_HISTORY`) on the
+StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID identifies a restore request:
 
 - `ID`: the members were switched to the data of this request.
 - `ID/rollback`: the request was rolled back.
@@ -20,7 +21,7 @@ _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}(/(rollback|abandoned|replac
 
 
 def split_history(text: str) -> frozenset[str]:
-    """Return the valid entries of an annotation. Invalid ones must not spread to the other copies of the history."""
+    """Return the valid entries of an annotation. Invalid entries are dropped, so that no other object copies them."""
     return frozenset(filter(_ENTRY.fullmatch, text.split(",")))
 
 

@@ -1,8 +1,9 @@
 """How far the revision advances in a restore, a rollback or a quorum recovery.
 
-Clients treat a higher revision as newer, so the data must start above every revision that they have seen. The last
-revision of a deleted cluster or a lost member is unknown. By default, the data therefore starts at a value derived from
-the time, which grows faster than etcd can sustain writes.
+Clients treat a higher revision as newer, so the restored data must start above every revision that they have seen. The
+last revision of a deleted cluster or a lost member is unknown. By default, the data therefore starts at the clock
+revision: the seconds since `CLOCK_EPOCH` times `CLOCK_REVISIONS_PER_SECOND`. That value grows faster than the revision
+of an etcd under sustained writes.
 """
 
 from datetime import UTC, datetime
@@ -10,9 +11,9 @@ from datetime import UTC, datetime
 #: With these values, revisions stay below 1e14 until 2088. lua-cjson, which APISIX uses, encodes only 14 digits.
 CLOCK_EPOCH = datetime(2025, 1, 1, tzinfo=UTC)
 CLOCK_REVISIONS_PER_SECOND = 50_000
-#: The smallest default distance from the highest known revision. It equals 20 seconds on the clock.
+#: By default, the new revision is at least this far above the highest known one. The clock revision gains this in 20 s.
 MIN_GAP_REVISIONS = 1_000_000
-#: The default distance for data that is far ahead of the clock, as in etcd's disaster recovery guide.
+#: Used instead if the highest known revision is far above the clock revision. etcd's disaster recovery guide uses it.
 FALLBACK_GAP_REVISIONS = 1_000_000_000
 
 

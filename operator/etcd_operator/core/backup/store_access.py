@@ -66,7 +66,7 @@ def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -
 
 
 def with_import(access: StoreAccess, snapshot: SnapshotFile) -> StoreAccess:
-    """Declare that the name in `access` is the path of a snapshot file, and add the checks for it."""
+    """Tell the agent that the backup name in `access` is the path of a snapshot file, and how to verify the file."""
     options = ImportOptions(sha256=snapshot.sha256, allow_missing_checksum=snapshot.allow_missing_checksum)
     return replace(access, env=(*access.env, {"name": IMPORT_VARIABLE, "value": json.dumps(asdict(options))}))
 

@@ -1,6 +1,7 @@
 """etcd's users and roles as plain values, and the requests that bring them to a desired state.
 
-Each user of the operator has no password and one role. The role has the user's name after `ROLE_PREFIX`.
+Each etcd user that the operator creates has one role and no password. Except for root, the name of that role is
+`ROLE_PREFIX` followed by the user's name.
 Source for the behavior of the requests: server/auth/store.go, which is the same in etcd 3.5 to 3.7.
 """
 
@@ -13,7 +14,7 @@ from etcd_operator.core.etcd.model import ROOT_USER
 ROLE_PREFIX = "externaletcd.io/"
 #: etcd's built-in role, which may do everything. It need not be created.
 ROOT_ROLE = "root"
-#: As a key, the lowest one. As the end of a range, no limit.
+#: At the start of a range, this value is the lowest possible key. At the end of a range, it means no upper limit.
 _UNBOUNDED = b"\0"
 
 
@@ -55,7 +56,7 @@ class Permission:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AuthStatus:
-    """An AuthStatus response. Every change of a user or role raises `revision`, but enabling does not."""
+    """An AuthStatus response. A change of a user or role raises `revision`. Enabling authentication does not."""
 
     cluster_id: int
     enabled: bool
@@ -95,7 +96,8 @@ class Action(Enum):
 class AuthChange:
     """One request. `user` is the user whose access it changes, also if the request names only the role.
 
-    `ends_reads`: a client may lose read access. etcd checks that only when a watch opens, so its watches continue.
+    `ends_reads` is True if a client may lose read access. etcd checks permissions only when a watch opens, so the
+    client's open watches continue until the members restart.
     """
 
     action: Action
@@ -114,7 +116,8 @@ def changes_to_enforce(
 ) -> list[AuthChange]:
     """Return the requests that create the `wanted` users, delete the other `owned` ones, and enable authentication.
 
-    They must be sent in order. Authentication is enabled last, so that no wanted user is denied in between.
+    `owned` names the users that the operator manages. The requests must be sent in order. Authentication is enabled
+    last, so that no wanted user is denied access in between.
     """
     changes = [change for user in sorted(owned) if user not in wanted for change in _deletions(store, user)]
     for user in sorted(wanted):
@@ -148,7 +151,7 @@ def user_changes(store: AuthStore, user: str, wanted: frozenset[Permission]) -> 
     if role not in roles:
         yield AuthChange(Action.GRANT_ROLE, user, role)
     for permission in sorted(live - wanted):
-        if not any(permission.has_range_of(other) for other in granted):  # A grant replaces the type of its range.
+        if not any(permission.has_range_of(other) for other in granted):  # A grant for the same range replaces it.
             is_still_readable = any(other.contains_keys_of(permission) for other in wanted)
             ends_reads = permission.access is not Access.WRITE and not is_still_readable
             yield AuthChange(Action.REVOKE_PERMISSION, user, role, permission, ends_reads)
@@ -157,7 +160,7 @@ def user_changes(store: AuthStore, user: str, wanted: frozenset[Permission]) -> 
 
 
 def _deletions(store: AuthStore, user: str) -> Iterator[AuthChange]:
-    """The role goes last, because it marks the user as the operator's."""
+    """Delete the user before its role, because the role is what shows that the operator manages the user."""
     if user in store.users:
         yield AuthChange(Action.DELETE_USER, user, ends_reads=True)
     if user in store.roles:

@@ -1,7 +1,8 @@
 """Renders a member's etcd configuration file. With a file, etcd ignores flags and environment variables.
 
 The caller decides which members the file lists. A file that lists only its own member, with the state `existing`, is
-the bootstrap guard: etcd ignores the list if it has data, and exits if its data directory is empty.
+called the bootstrap guard. With that file, a member that has data ignores the list and starts normally. A member whose
+data directory is empty exits, instead of rejoining without its previous votes and log entries.
 """
 
 import json
@@ -26,7 +27,7 @@ TLS_ROOT = "/tls"
 WAL_BYTES = 6 * 64_000_000
 
 #: Must be the same for all members and never change. Each member checks it when it applies a membership change, so
-#: different values make members diverge. It allows scaling from one member to seven at once.
+#: different values make members diverge. This value allows scaling from one member to seven at once.
 MAX_LEARNERS = 7
 
 #: Earlier versions ignore `allowed-cn` in a file, except for 3.5.14, which expects a string and fails on a list.
@@ -39,9 +40,10 @@ WATCH_PROGRESS_INTERVAL = "5s"
 _ANY_ADDRESS = "0.0.0.0"
 _LOOPBACK = "127.0.0.1"
 
-#: The version guard: by minor version, flags that all of its patch releases accept and other minor versions reject.
-#: The values are etcd's defaults. 3.7 has no flag of its own, so a feature gate excludes 3.6, and a flag that is
-#: scheduled for removal excludes 3.8 (etcdmain/config.go).
+#: The version guard makes etcd exit if the image has the wrong minor version (see `etcd_command`). For each minor
+#: version, all of its patch releases accept these flags, and other minor versions reject them. The flags' values are
+#: etcd's defaults. No flag exists only in 3.7, so it needs two: 3.6 rejects the feature gate, and the other flag is
+#: scheduled for removal in 3.8 (etcdmain/config.go).
 VERSION_GUARD_FLAGS = {
     (3, 5): ("--enable-v2=false",),
     (3, 6): ("--experimental-warning-unary-request-duration=0s",),
@@ -134,7 +136,7 @@ def recovery_file(
     etcd discards entries above its commit index and removes all other members, including learners
     (bootstrapWALFromSnapshot in server/etcdserver/bootstrap.go, the same in 3.5 to 3.7). It listens on the loopback
     address to keep clients and peers out. Only the metrics port is reachable, where /readyz does a linearizable read.
-    The file also acts as a bootstrap guard.
+    Like the bootstrap guard, the file makes etcd exit if the data directory is empty.
     """
     settings: dict[str, Any] = {
         "name": name,
@@ -185,7 +187,8 @@ def _urls(peer_url: str, client_url: str, options: Options, *, tls_peer: bool, t
 def _client_listeners(scheme: str, options: Options) -> dict[str, str]:
     """Return the client listeners. Without `listen-client-http-urls`, each of them serves both gRPC and HTTP.
 
-    The HTTP port is open either way, so Services, proxies and client Secrets are valid while the option rolls out.
+    The HTTP port is open with or without `http_on_client_port`. Services, proxies and client Secrets therefore stay
+    valid while a change of that option rolls out.
     """
     client_url = f"{scheme}://{_ANY_ADDRESS}:{CLIENT_PORT}"
     http_url = f"{scheme}://{_ANY_ADDRESS}:{HTTP_PORT}"
@@ -197,10 +200,12 @@ def _client_listeners(scheme: str, options: Options) -> dict[str, str]:
 def _security(version: str, peer_common_name: str, *, tls_peer: bool, tls_client: bool) -> dict[str, dict[str, Any]]:
     """Return the mutual TLS settings. From 3.6 on, a peer's address need not match its certificate's SANs.
 
-    That check resolves the names in DNS and rejects a pod that just moved. 3.5 cannot disable it in a file.
+    etcd's address check resolves the SANs in DNS, so it rejects a pod whose IP address has just changed. In 3.5, a
+    configuration file cannot disable the check.
 
-    `allowed-cn` keeps out the other certificates of a shared CA. `allowed-hostname` would not do: the
-    operator's test handshakes need a certificate without SANs to pass the check of 3.5.
+    `allowed-cn` makes the peer port reject other certificates from the same CA. `allowed-hostname` cannot be used
+    for this, because it requires a SAN. The operator makes test handshakes with the peer port, and their certificate
+    must have no SANs to pass the address check of 3.5.
     """
     settings: dict[str, dict[str, Any]] = {}
     if tls_client:

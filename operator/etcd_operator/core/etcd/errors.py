@@ -17,7 +17,7 @@ class ErrorKind(StrEnum):
     UNAVAILABLE = auto()  # the connection broke, or the member is stopping
     NO_LEADER = auto()  # etcd reported no leader, or timed out waiting for consensus
     LEADER_CHANGED = auto()  # an election interrupted a read (never reported for writes); retry
-    UNHEALTHY_CLUSTER = auto()  # strict reconfiguration check, also for 5 s after voters connected; retry
+    UNHEALTHY_CLUSTER = auto()  # a membership change needs all voters to be connected for 5 s; retry
     NOT_ENOUGH_STARTED = auto()  # the change would leave too few started voters
     NOT_FOUND = auto()  # no such member (or lease)
     ALREADY_EXISTS = auto()  # a member with that ID or peer URL is in the list
@@ -127,7 +127,7 @@ class EtcdError(Exception):
 
     @property
     def original_message(self) -> str:
-        """etcd's own text if etcd answered, otherwise `message`. gRPC's texts contain addresses that change."""
+        """etcd's own text if etcd answered. Otherwise `message`, because gRPC's text has addresses that change."""
         return self.detail if self.answered and self.detail else self.message
 
     @property
@@ -144,7 +144,7 @@ class EtcdError(Exception):
 
     @property
     def needs_token(self) -> bool:
-        """Whether a new token may help. A JSON Web Token is rejected after any change of a user or role."""
+        """Whether logging in again may help. etcd rejects a JSON Web Token after any change of a user or role."""
         outdated = ("revision of auth store is old", "revision in header is old")
         return self.kind == ErrorKind.AUTH or any(text in self.detail for text in outdated)
 

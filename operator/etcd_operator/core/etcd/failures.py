@@ -1,9 +1,11 @@
 """Diagnoses why etcd exited from its container's termination message.
 
 The message holds the last 2048 bytes or 80 lines of the log. Its first line is often truncated, and a panic's stack
-trace can displace the cause. The phrases come from provoking each failure in etcd 3.5, 3.6 and 3.7. A diagnosis is only
-a symptom: a joining member without DNS logs the same error as the bootstrap guard. Another cluster's data directory
-causes no error, because etcd serves it.
+trace can displace the cause. The phrases in `LOG_PATTERNS` come from provoking each failure in etcd 3.5, 3.6 and 3.7.
+
+A diagnosis describes only a symptom. For example, the bootstrap guard (see `core.etcd.config`) makes a member exit if
+its data directory is empty, but a joining member without DNS logs the same error. A data directory from another cluster
+cannot be diagnosed here, because etcd serves that data without an error.
 """
 
 import json
@@ -124,8 +126,8 @@ EXIT_CODES: dict[int, Failure] = {
     143: Failure(kind=FailureKind.STOPPED, message="etcd was stopped (SIGTERM)"),
 }
 
-#: etcd or the Go runtime chooses these codes, so the last warning may show the cause. Other codes have an external
-#: cause that is not in the log, such as 255 after a node lost power.
+#: etcd or the Go runtime chooses these exit codes, so the last warning in the log may show the cause. None is an
+#: unknown code. Other codes have an external cause that is not in the log, such as 255 after a node lost power.
 ETCD_EXIT_CODES = (None, 1, 2)
 
 #: Go exits with this code after a panic.
@@ -135,7 +137,7 @@ PANIC_EXIT_CODE = 2
 #: server/etcdserver/bootstrap.go). Older versions log "cannot use none as id".
 _EMPTY_LOG = re.compile(r"nil pointer dereference\n(?:.*\n)*?goroutine \d+ \[running\]:\n\S*/etcdserver\.bootstrap\(")
 
-#: The errors of Go's flag package. The only flags that can cause them are those of the version guard.
+#: The errors of Go's flag package. The only flags that can cause them are `config.VERSION_GUARD_FLAGS`.
 _REJECTED_FLAG = re.compile(r'^(flag provided but not defined: |invalid value ".*" for flag )-', re.MULTILINE)
 
 #: Log levels, and phrases at lower levels, after which etcd exits. Other lines, such as warnings about lost peers or

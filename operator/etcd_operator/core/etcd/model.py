@@ -58,7 +58,7 @@ class Endpoint:
         address: `host:port`. An IP address (IPv6 in brackets) is dialed without name resolution.
         server_name: Name to verify in the member's certificate, or None to use the host.
         tls: None for plain text.
-        login: Used if etcd denies a request without it.
+        login: The user and password to log in with, if etcd first denies the request.
     """
 
     address: str
@@ -209,7 +209,7 @@ class KeyHash:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberProbe:
-    """The result of probing one member.
+    """The result of asking one member for its status and its member list.
 
     Attributes:
         status: The Status response, or None if the request failed.
@@ -253,7 +253,15 @@ class KeyspaceSummary:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Comparison:
-    """The content of an API server's current etcd (`before`) and its target etcd, or the problem in reading them."""
+    """Compares the keys in a kube-apiserver's current etcd with those in the etcd that it will switch to.
+
+    Attributes:
+        servers: The comma-separated URLs of the current etcd.
+        before: The keys in the current etcd, or None if they were not read.
+        target: The keys in the new etcd, or None if they were not read.
+        same_etcd: Both are the same cluster with the same key prefix, so no keys were read.
+        problem: Why the keys could not be read, or "".
+    """
 
     servers: str
     before: KeyspaceSummary | None = None

@@ -1,4 +1,8 @@
-"""Builds all helper pods and their containers."""
+"""Builds all helper pods and their containers.
+
+A helper pod performs one task for the operator, such as saving a backup. Most helper pods run the agent, which is the
+program `etcd_operator.agent`.
+"""
 
 from collections.abc import Sequence
 from copy import deepcopy
@@ -20,21 +24,38 @@ AGENT_COMMAND = ("python3", "-m", "etcd_operator.agent")
 
 
 class Purpose(StrEnum):
-    """The values of `PURPOSE_LABEL`. Each comment gives the content of the pod's `TASK_ANNOTATION`."""
+    """The values of `PURPOSE_LABEL`. Each comment says what the pod does, and what its `TASK_ANNOTATION` contains.
 
-    BACKUP_SAVE = "backup-save"  # The UID of the EtcdBackup.
-    BACKUP_REMOVE = "backup-remove"  # The UID of the EtcdBackup.
-    CLEANUP = "cleanup"  # The comma-separated data directories to delete.
-    MIGRATION_CHECK = "migration-check"  # A digest of the check's inputs.
-    MIGRATION_COPY = "migration-copy"  # The ID of the attempt.
-    MIGRATION_LEASES = "migration-leases"  # The ID of the attempt.
-    MIGRATION_LIFT = "migration-lift"  # A digest of the attempt, the source, and whether the copy pod had stopped.
-    MIGRATION_VERIFY = "migration-verify"  # The ID of the attempt.
-    NODE_AGENT = "node-agent"  # The digest of the kube-apiserver settings.
-    RECOVERY = "recovery"  # An identifier of the quorum recovery and its stage.
-    RELAY = "relay"  # The ID of the data directory being staged.
-    RESTORE = "restore"  # The ID of the data directory being staged, and the UID of the claim.
-    UPLOAD = "upload"  # The SHA-256 digest of the file that the kubectl plugin uploads.
+    A migration copies a source etcd into a target EtcdCluster. Each try to do so has its own attempt ID.
+    """
+
+    #: Saves a backup. Task: the UID of the EtcdBackup.
+    BACKUP_SAVE = "backup-save"
+    #: Deletes a stored backup. Task: the UID of the EtcdBackup.
+    BACKUP_REMOVE = "backup-remove"
+    #: Deletes old data from a member's volume. Task: the comma-separated data directories to delete.
+    CLEANUP = "cleanup"
+    #: Inspects the source without changing it. Task: a digest of the check's inputs.
+    MIGRATION_CHECK = "migration-check"
+    #: Blocks writes to the source (see `core.etcd.fence`) and saves its snapshot. Task: the attempt ID.
+    MIGRATION_COPY = "migration-copy"
+    #: Renews leases on the target for clients that still use the source. Task: the attempt ID.
+    MIGRATION_LEASES = "migration-leases"
+    #: Makes the source accept writes again. Task: a digest of the attempt ID, the source, and whether the copy pod had
+    #: stopped.
+    MIGRATION_LIFT = "migration-lift"
+    #: Compares the target with the source. Task: the attempt ID.
+    MIGRATION_VERIFY = "migration-verify"
+    #: Configures the kube-apiserver on a control plane node. Task: the digest of the kube-apiserver settings.
+    NODE_AGENT = "node-agent"
+    #: Performs a quorum recovery on one member's data. Task: an identifier of the recovery and its stage.
+    RECOVERY = "recovery"
+    #: Serves a backup from a volume to the RESTORE pods. Task: the ID of the new data directory.
+    RELAY = "relay"
+    #: Restores a backup into a new data directory on a member's volume. Task: that directory's ID and the claim's UID.
+    RESTORE = "restore"
+    #: Receives a snapshot file from the kubectl plugin. Task: the SHA-256 digest of the file.
+    UPLOAD = "upload"
 
 
 def purpose_labels(purpose: Purpose) -> dict[str, str]:

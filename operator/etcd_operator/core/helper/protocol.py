@@ -1,4 +1,4 @@
-"""The inputs and the result format that the operator shares with the agent.
+"""The inputs and the result format that the operator shares with the agent, the program that runs in helper pods.
 
 An agent's termination message is `{"version": 1, "result": {...}}` or
 `{"version": 1, "error": {"code": ..., "message": ..., "retryable": ...}}`.
@@ -15,10 +15,11 @@ RESULT_VERSION: Final = 1
 #: The kubelet truncates a termination message at 4 KiB, and divides 12 KiB among all containers of a pod.
 _MAX_ERROR_BYTES: Final = 1500
 
-#: Marks the directory in which restored data is built. See `agent.restore.stage`.
+#: The name of a data directory has this suffix until the restore into it is complete. See `agent.restore.stage`.
 STAGING_SUFFIX: Final = ".staging"
 
-#: The store as JSON (`kind`, `prefix` and kind-specific settings), and the name of the backup in it.
+#: The agent's environment variables start here. The first two hold the backup store as JSON (`kind`, `prefix` and
+#: kind-specific settings), and the name of the backup in that store.
 STORE_VARIABLE: Final = "BACKUP_STORE"
 NAME_VARIABLE: Final = "BACKUP_NAME"
 #: `ImportOptions` as JSON. If it is set, `NAME_VARIABLE` is the path of a snapshot file.
@@ -32,12 +33,13 @@ RELAY_VARIABLE: Final = "BACKUP_RELAY"
 #: The mounted Secret with age identities as JSON: its name in `secret`, and its directory in `folder`.
 IDENTITY_VARIABLE: Final = "BACKUP_IDENTITY"
 
-#: A Job retries only after the first of these exit codes.
+#: The agent's exit codes after a failure. A Job retries only after `EXIT_RETRYABLE`.
 EXIT_RETRYABLE: Final = 1
 EXIT_PERMANENT: Final = 3
 
-#: See `agent.common.progress`.
+#: The port on which an agent reports its progress. See `agent.common.progress`.
 PROGRESS_PORT: Final = 8082
+#: The port on which a pod serves a backup from a volume to other nodes. See `agent.restore.relay`.
 RELAY_PORT: Final = 8083
 
 
@@ -71,7 +73,7 @@ class ErrorCode(StrEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ImportOptions:
-    """The checks of a snapshot file. See `api.store.SnapshotFile`."""
+    """How to verify a snapshot file that the user provides. See `api.store.SnapshotFile`."""
 
     sha256: str | None = None
     allow_missing_checksum: bool = False

@@ -1,4 +1,7 @@
-"""Computes the user's settings for helper pods, and applies them to a pod."""
+"""Computes the user's settings for helper pods, and applies them to a pod.
+
+A helper pod performs one task for the operator, such as saving a backup. Its settings are resources and a pod template.
+"""
 
 from collections.abc import Collection, Mapping
 
@@ -21,7 +24,7 @@ from etcd_operator.core.kube.views import KubeObject
 HELPER_CONTAINER = "helper"
 #: The default CPU limit of containers that transfer a snapshot. A ResourceQuota on limits rejects a pod without one.
 CPU_LIMIT_CORES = 2
-#: The volumes of all helper pods.
+#: The volume names that the operator uses in helper pods. A user's template must not use them.
 RESERVED_VOLUMES = (
     "backup-identity",
     "backups",
@@ -42,7 +45,7 @@ RESERVED_VOLUMES = (
 
 
 def helper_settings(cluster: EtcdClusterSpec) -> HelperSpec:
-    """Return `spec.helpers` on top of what helper pods inherit from the members. An invalid template is left out."""
+    """Merge `spec.helpers` over the settings inherited from the members. Ignore its pod template if that is invalid."""
     inherited = layer_templates(inherited_template(cluster, HELPER_CONTAINER), _inherited_cpu_limit(cluster))
     own = HelperSpec(resources=cluster.helpers.resources) if cluster_helper_problems(cluster) else cluster.helpers
     return layer_settings(HelperSpec(pod_template=inherited), own)
@@ -72,7 +75,7 @@ def helper_problems(settings: HelperSpec, path: str) -> list[str]:
 
 
 def inherited_settings_problems(settings: HelperSpec) -> list[str]:
-    """Return the problems of a stored result of `helper_settings`, which can include a CPU limit for the container."""
+    """Validate a stored result of `helper_settings`. Unlike a user's template, it may set the container's resources."""
     template, spec = settings.pod_template, settings.pod_template.spec
     if container_patch(template, HELPER_CONTAINER):
         spec = merge(spec, {"containers": [{"name": HELPER_CONTAINER, "resources": None}]})
@@ -80,7 +83,11 @@ def inherited_settings_problems(settings: HelperSpec) -> list[str]:
 
 
 def recorded_settings(annotations: Mapping[str, str]) -> HelperSpec:
-    """Return the settings of a deleted cluster. Without them, the pod is rejected at worst, and the status says why."""
+    """Return the settings in the `INHERITED_SETTINGS` annotation, for use after the EtcdCluster was deleted.
+
+    If the annotation is missing or invalid, return the defaults. At worst, the helper pod is then rejected, and the
+    status of the object that needs the pod says why.
+    """
     try:
         settings = HelperSpec.model_validate_json(annotations.get(INHERITED_SETTINGS, "{}"))
     except ValueError:
@@ -108,7 +115,7 @@ def settings_digest(settings: HelperSpec) -> str:
 
 
 def has_outdated_settings(live: KubeObject, settings: HelperSpec) -> bool:
-    """Whether a helper pod or Job was built from other settings."""
+    """Whether a helper pod or Job was built from settings that differ from `settings`."""
     return live.annotations.get(SETTINGS_DIGEST) not in (None, settings_digest(settings))
 
 

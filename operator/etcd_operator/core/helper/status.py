@@ -1,4 +1,4 @@
-"""Reads the state of a helper pod. Each feature decides for itself when to retry or delete the pod.
+"""Reads the state of a helper pod, which performs one task for the operator. Callers decide when to retry or delete it.
 
 A webhook can inject a sidecar that never exits, never starts or never becomes ready. The pod's phase then says nothing
 about the task. These functions use the statuses of the operator's containers instead, which `TASK_CONTAINERS` lists.
@@ -14,7 +14,7 @@ from etcd_operator.core.kube.views import ContainerState, ContainerStatus, Pod
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent, find_pod_warning
 from etcd_operator.core.problem import sentences
 
-#: Users can edit the annotation that lists the containers.
+#: A limit is needed, because users can edit the annotation that lists the containers.
 _MAX_TASK_CONTAINERS = 16
 _MAX_LOG_LINE_CHARS = 500
 
@@ -34,7 +34,9 @@ class Running:
 
 
 def helper_status(pod: Pod, container: str | None = None) -> Pending | Running | Succeeded | Failed:
-    """Return the state of a helper pod. `Failed` can precede the pod's phase, and the kubelet may still retry.
+    """Return the state of a helper pod.
+
+    The result can be `Failed` before the pod's phase is Failed. The kubelet may then still restart the container.
 
     Args:
         container: Report success as soon as this container has succeeded, with its result. The default is the
@@ -52,7 +54,7 @@ def helper_status(pod: Pod, container: str | None = None) -> Pending | Running |
 
 
 def task_containers(pod: Pod) -> list[ContainerStatus]:
-    """Return the statuses of the operator's containers in the order in which they run, or all if none are listed."""
+    """Return the statuses of the operator's containers in run order. Without `TASK_CONTAINERS`, return all statuses."""
     names = pod.annotations.get(TASK_CONTAINERS)
     return [pod.container(name) for name in names.split(",")[:_MAX_TASK_CONTAINERS]] if names else pod.containers
 
@@ -77,7 +79,10 @@ def has_failed(pod: Pod) -> bool:
 
 
 def has_sidecars(pod: Pod) -> bool:
-    """Whether the pod's phase depends on other containers. The kubelet itself stops sidecars in `initContainers`."""
+    """Whether the pod has extra containers that can keep it running after the task has ended.
+
+    Sidecars in `initContainers` do not count, because the kubelet stops them.
+    """
     return len(_blocking_containers(pod)) < len(pod.containers)
 
 
@@ -91,7 +96,7 @@ def describe_start_problem(pod: Pod, events: Iterable[WarningEvent], now: dateti
     if isinstance(status, Succeeded):
         return ""
     if isinstance(status, Pending) and not status.message and pod.age(now) > WARNING_GRACE_PERIOD:
-        # The pod's condition reports a current scheduling problem, so such an event is out of date.
+        # A current scheduling problem would appear in `status.message`, so a FailedScheduling event is out of date.
         event = find_pod_warning((event for event in events if event.reason != "FailedScheduling"), pod.name)
         return sentences(f"The pod cannot start ({event.reason}): {event.message}") if event else ""
     return status.message
@@ -129,7 +134,7 @@ def _failure(pod: Pod) -> Failed | None:
     for terminated in exits:
         if isinstance(parse_result(terminated.message), Failed):
             return container_failure(terminated)
-    # The operator sets a deadline to stop the sidecars after a failure. It is not the cause.
+    # After a failure, the operator sets a deadline to stop the sidecars. DeadlineExceeded is then not the cause.
     is_stopped = bool(exits) and has_sidecars(pod) and pod.status.get("reason") == "DeadlineExceeded"
     if pod.phase == "Failed" and not is_stopped and (cause := pod.status.get("message") or pod.status.get("reason")):
         return Failed(ErrorCode.UNKNOWN, sentences(f"The pod failed: {cause}"))

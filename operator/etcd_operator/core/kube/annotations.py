@@ -1,4 +1,4 @@
-"""Finds annotations on the operator's resources that look like requests but have no effect.
+"""Finds annotations on the operator's resources that look like instructions to the operator but have no effect.
 
 The API server cannot validate the annotations of a custom resource.
 """
@@ -40,8 +40,8 @@ _INTERNAL_ANNOTATIONS = {
 
 
 def annotation_warnings(kind: str, resource: KubeObject) -> tuple[str, ...]:
-    """Return one message for each annotation or label of the resource that the operator ignores against expectation."""
-    # Finding a similar key is slow, and each warning becomes an event.
+    """Return one message for each annotation or label that the user probably expects to have an effect but has none."""
+    # The number of warnings is limited, because finding a similar key is slow and each warning becomes an event.
     messages = (
         f"The annotation {key} has no effect. {advice}"
         for key, value in sorted(resource.annotations.items())

@@ -89,7 +89,7 @@ def has_changed(raw: Manifest, status: ApiModel) -> bool:
 
 
 def without_assignment(status: Manifest) -> Manifest:
-    """Return a serialized status without `shard`, which controllers neither compare nor write."""
+    """Return a serialized status without `shard`. Only `runtime.shards` writes that field, so controllers ignore it."""
     return {key: value for key, value in status.items() if key != "shard"}
 
 

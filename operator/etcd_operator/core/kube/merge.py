@@ -26,7 +26,7 @@ def merge(base: Any, patch: Any, *, key: str = "", keep_nulls: bool = False) -> 
     """Merge `patch` into `base` without modifying either.
 
     Args:
-        key: The name of the field that holds them.
+        key: The name of the field that holds `base` and `patch`. It selects the merge key of a list.
         keep_nulls: Keep the nulls of `patch`, because the result is itself a patch.
     """
     if isinstance(base, dict) and isinstance(patch, dict):
@@ -58,7 +58,10 @@ def keyed_items(items: Any, key: str) -> list[Manifest]:
 
 
 def merge_key_problems(path: str, lists: Manifest) -> list[str]:
-    """Report lists that cannot be merged by key and would replace the operator's entries, or would lose an entry."""
+    """Return one message for each list in which a merge key is missing or repeated.
+
+    With a missing key, the list would replace the operator's entries. With a repeated key, an entry could be lost.
+    """
     problems = [
         f"The field {path}.{name} must be a list of objects, each with a {MERGE_KEYS[name]}."
         for name, items in lists.items()

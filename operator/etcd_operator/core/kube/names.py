@@ -1,4 +1,8 @@
-"""The single definition of the object names, labels and annotations that several modules share."""
+"""The single definition of the object names, labels and annotations that several modules share.
+
+A helper pod performs one task for the operator, such as saving a backup. A claim is a PersistentVolumeClaim. A binding
+is an ApiServerBinding. The proxy is an optional Deployment between the clients and the members.
+"""
 
 import hashlib
 from collections.abc import Iterable, Sequence
@@ -16,27 +20,29 @@ PLUGIN_MANAGER = "kubectl-etcd"
 #: On every object and pod: the EtcdCluster that it belongs to.
 CLUSTER_LABEL = f"{GROUP}/cluster"
 MANAGED_BY_LABEL = "app.kubernetes.io/managed-by"
-#: On pods: "true" in the template. The operator sets "false" on a member that belongs to another etcd cluster.
-#: The template has "false" while clients must wait for access control.
+#: On member pods: clients reach only the pods with "true". The operator sets "false" on a member that has the data of
+#: another etcd cluster. New pods start with "false" until the operator has set up etcd's users and roles, if required.
 SERVING_LABEL = f"{GROUP}/serving"
 #: On the operator's pods, set by the chart if there are shards: the name of their shard.
 OPERATOR_SHARD_LABEL = f"{GROUP}/operator-shard"
 #: On pods, set by the StatefulSet controller: their own name.
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 
-#: On PersistentVolumeClaims: the member's data directory ID.
+#: On PersistentVolumeClaims: the name of the data directory that the member uses. A volume can hold several.
 DIRECTORY_ID_ANNOTATION = f"{GROUP}/data-directory"
-#: On StatefulSet and ConfigMap: the `ClusterRecord` as JSON.
+#: On StatefulSet and ConfigMap: the `ClusterRecord` as JSON. It has the applied spec and the progress of operations.
 CLUSTER_RECORD = f"{GROUP}/cluster-record"
-#: On the EtcdCluster: "true" disables the dry runs before a working member is stopped.
+#: On the EtcdCluster: "true" skips the dry runs that check, before a working member is stopped, that the API server
+#: would accept its replacement.
 SKIP_ADMISSION_CHECK = f"{GROUP}/skip-admission-check"
-#: On pods: the revision they were created from.
+#: On member pods: the revision of the pod template that they were created from. This is not an etcd revision.
 REVISION = f"{GROUP}/revision"
 #: On an EtcdCluster: a new value requests a rolling restart.
 RESTART = f"{GROUP}/restart"
 #: On an EtcdCluster: a new value requests a defragmentation.
 DEFRAGMENT = f"{GROUP}/defragment"
-#: On an EtcdCluster: the value of `status.operatorRollout.revision` starts or skips that rollout.
+#: On an EtcdCluster: set to the value of `status.operatorRollout.revision` to start or skip that operator rollout. An
+#: operator rollout is the rolling restart after an operator upgrade has changed the pods.
 APPROVE_ROLLOUT = f"{GROUP}/approve-rollout"
 SKIP_ROLLOUT = f"{GROUP}/skip-rollout"
 #: On an EtcdCluster: an integer. Clusters with a lower value get an operator rollout first.
@@ -57,7 +63,7 @@ TASK_ANNOTATION = f"{GROUP}/task"
 TASK_CONTAINERS = f"{GROUP}/task-containers"
 #: On helper pods, Jobs and claim templates, which are immutable: a digest of the user's settings for them.
 SETTINGS_DIGEST = f"{GROUP}/settings-digest"
-#: On an EtcdBackup or EtcdMigration: the helper settings of its EtcdCluster as JSON, for use after that is deleted.
+#: On an EtcdBackup or EtcdMigration: its cluster's settings for helper pods as JSON, for use after the cluster is gone.
 INHERITED_SETTINGS = f"{GROUP}/inherited-settings"
 #: On claims and Secrets: the keys that came from `spec.objectMetadata`, so that they can be removed again.
 EXTRA_LABELS = f"{GROUP}/extra-labels"
@@ -74,11 +80,12 @@ BACKUP_ID = f"{GROUP}/backup-id"
 REPLACES_ANNOTATION = f"{GROUP}/replaces"
 #: On a recreated EtcdBackup: its own UID, set by the user to allow the deletion of the stored backup.
 OWNS_STORED_BACKUP = f"{GROUP}/owns-stored-backup"
-#: On an unencrypted safety snapshot: the name of the stored backup to restore, which must not be encrypted either.
+#: On the unencrypted EtcdBackup that saves the current data before a restore: the name of the stored backup that will
+#: be restored. The current data is saved without encryption only if that stored backup is not encrypted either.
 RESTORE_SOURCE = f"{GROUP}/restore-source"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 PREVIOUS_CLUSTER_ID = f"{GROUP}/previous-cluster-id"
-#: On StatefulSet, ConfigMap and PersistentVolumeClaims once bootstrap was recorded: hex, as etcdctl prints it.
+#: On StatefulSet, ConfigMap and PersistentVolumeClaims after bootstrap: etcd's cluster ID in hex, as etcdctl prints it.
 CLUSTER_ID = f"{GROUP}/cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the cluster that they were written for. See `Names.origin`.
 ORIGIN = f"{GROUP}/origin"
@@ -90,13 +97,14 @@ MEMBER_STATE = f"{GROUP}/member-state"
 MEMBERS = f"{GROUP}/members"
 ETCD_VERSION = f"{GROUP}/etcd-version"
 TLS_MODES = f"{GROUP}/tls-modes"
-#: On PersistentVolumeClaims: the member and pod that were abandoned because their node is unavailable.
+#: On PersistentVolumeClaims: `MEMBER_ID/POD_UID` of a member that is being replaced because its node is unavailable.
 ABANDONED = f"{GROUP}/abandoned-member"
 #: On PersistentVolumeClaims: the retained data directories of former members, and when their retention began.
 OLD_DATA = f"{GROUP}/old-data"
-#: On pods: the cluster ID and data directory ID when the bootstrap guard was written. Setting it makes the kubelet
-#: refresh the mounted file, and permanently records which member the pod ran as. It is not in the pod template,
-#: because any change there would make the running pods outdated.
+#: On pods: the cluster ID and data directory ID at the time when the member's configuration file got the bootstrap
+#: guard (see `core.etcd.config`). Setting the annotation makes the kubelet refresh the mounted file, and permanently
+#: records which member the pod ran as. It is not in the pod template, because any change there would make the running
+#: pods outdated.
 BOOTSTRAP_GUARD = f"{GROUP}/bootstrap-guard"
 #: On pods: the capacity of the volume when etcd ran out of space.
 FULL_AT_CAPACITY = f"{GROUP}/full-at-capacity"
@@ -108,7 +116,7 @@ CLIENT_CA_DIGEST = f"{GROUP}/client-ca-digest"
 #: On an EtcdCluster: a new value requests a CA rotation. On the CA Secret: the value of the last rotation started.
 ROTATE_PEER = f"{GROUP}/rotate-peer-ca"
 ROTATE_CLIENT = f"{GROUP}/rotate-client-ca"
-#: On an EtcdCluster: the value of `status.clientCARotation.id` stops that rotation from waiting for bindings.
+#: On an EtcdCluster: set to the value of `status.clientCARotation.id` to stop that rotation from waiting for bindings.
 FORCE_CA_ROTATION = f"{GROUP}/force-ca-rotation"
 #: On a CA Secret: the user's Secret that it was copied from.
 PROVIDED_BY = f"{GROUP}/provided-by"
@@ -123,7 +131,7 @@ CONFIG_DIGEST = f"{GROUP}/config-digest"
 CLIENT_CLUSTER = f"{GROUP}/client-cluster"
 CLIENT_NAMESPACE = f"{GROUP}/client-namespace"
 CLIENT_UID = f"{GROUP}/client-uid"
-#: On client pods in an EtcdCluster's namespace: the cluster whose NetworkPolicies always admit them. Unlike
+#: On client pods in an EtcdCluster's namespace: the cluster whose NetworkPolicies always admit these pods. Unlike
 #: CLUSTER_LABEL, it does not imply ownership.
 CLIENT_OF = f"{GROUP}/client-of"
 #: On namespaces, set by their owners: the namespaces whose EtcdClusters may copy client Secrets there.
@@ -132,11 +140,12 @@ ACCEPTS_CLIENTS = f"{GROUP}/accept-clients-from"
 ACCEPTS_SEPARATOR = "_"
 #: Blocks the deletion of an EtcdCluster until its cross-namespace Secret copies are deleted.
 CLIENT_COPIES_FINALIZER = f"{GROUP}/client-secret-copies"
-#: On helper Jobs and pods of the other kinds: the object in the same namespace that they serve, as `EtcdBackup/name`.
+#: On helper Jobs and pods that work for a resource other than an EtcdCluster: that resource, such as `EtcdBackup/name`.
+#: It is in the same namespace.
 HELPER_FOR = f"{GROUP}/helper-for"
 #: On the objects that an EtcdMigration creates: its UID, the only proof of ownership.
 MIGRATION_UID = f"{GROUP}/migration-uid"
-#: Blocks the deletion of an EtcdMigration until its cutover has ended.
+#: Blocks the deletion of an EtcdMigration while a switch from the source etcd to the target is in progress.
 MIGRATION_FINALIZER = f"{GROUP}/migration"
 #: Blocks the deletion of an EtcdBackup until its stored data is deleted.
 STORED_BACKUP_FINALIZER = f"{GROUP}/stored-backup"
@@ -171,7 +180,7 @@ def cluster_of_binding(binding: Manifest) -> tuple[str, str]:
 def allows_bindings_from(cluster: Manifest, namespace: str) -> bool:
     """Return whether ApiServerBindings in `namespace` may use a raw EtcdCluster.
 
-    A binding that is not allowed must have no effect on other objects, whatever its status says.
+    A binding from any other namespace must have no effect on other objects, whatever its status says.
     """
     return namespace in binding_namespaces(cluster)
 
@@ -271,7 +280,7 @@ class Names:
 
     @property
     def restore_policy(self) -> str:
-        """The NetworkPolicy of the staging pods and the relay."""
+        """The NetworkPolicy of the pods that perform a restore. See `staging_pod` and `relay`."""
         return f"{self.name}-restore"
 
     @property
@@ -281,7 +290,7 @@ class Names:
 
     @property
     def relay(self) -> str:
-        """The pod that reads a backup from a volume for a restore."""
+        """The pod that reads a backup from a volume during a restore, and serves it to the pods on other nodes."""
         return f"{self.name}-restore-relay"
 
     @property
@@ -305,12 +314,12 @@ class Names:
 
     @property
     def address(self) -> str:
-        """The three values that the peer URLs depend on."""
+        """The namespace, name and cluster domain in one string. The members' peer URLs depend on these values."""
         return f"{self.namespace}/{self.name}/{self.domain}"
 
     @property
     def origin(self) -> str:
-        """The address and its checksum. The checksum reveals a copy that was made with search and replace."""
+        """`address` and its checksum. A wrong checksum reveals a manifest that was copied with search and replace."""
         return f"{self.address}/{hashlib.sha256(self.address.encode()).hexdigest()[:10]}"
 
     @property
@@ -363,7 +372,7 @@ class Names:
         return f"{member}-cleanup"
 
     def staging_pod(self, member: str) -> str:
-        """The pod that stages restored data on a member's volume."""
+        """The pod that restores a backup into a new data directory on a member's volume."""
         return f"{member}-restore"
 
     def member_of_claim(self, claim: str) -> str | None:
@@ -387,8 +396,9 @@ class Names:
 def selector_labels(cluster: str) -> dict[str, str]:
     """Return the selector for member pods. Do not extend it, because a StatefulSet's selector is immutable.
 
-    The StatefulSet controller copies the selector to the claims, which have no owner. It omits the usual
-    `app.kubernetes.io/instance`, because Argo CD would prune them from an Application with the cluster's name.
+    The StatefulSet controller copies the selector to the claims, which have no owner. The selector therefore omits the
+    usual `app.kubernetes.io/instance`. With that label, an Argo CD Application that has the cluster's name would prune
+    the claims.
     """
     return {"app.kubernetes.io/name": "etcd", CLUSTER_LABEL: cluster}
 

@@ -36,8 +36,9 @@ def allow_to(peer: Manifest, *ports: int) -> Manifest:
 def allow_dns() -> list[Manifest]:
     """Build the egress rules for name resolution.
 
-    Port 53 is open to all destinations, because a node-local cache is not a pod. A policy sees a Service's target
-    port, which differs from 53 in some distributions, so all ports of the usual DNS pods are open too.
+    Port 53 is open to all destinations, because a pod selector cannot match a node-local DNS cache. A policy applies to
+    a Service's target port, which differs from 53 in some distributions. All ports of the usual DNS pods are therefore
+    open too.
     """
     any_server = {"ports": [{"protocol": protocol, "port": _DNS_PORT} for protocol in ("UDP", "TCP")]}
     kube_dns = namespace("kube-system") | pods({"k8s-app": "kube-dns"})
@@ -47,8 +48,8 @@ def allow_dns() -> list[Manifest]:
 def allow_object_store(access: AccessSpec) -> Manifest:
     """Build the egress rule for `spec.access.backupsTo`.
 
-    By default it allows everything. A policy cannot select a host name, and cloud credentials come from further
-    addresses and ports.
+    By default, the rule allows all destinations. A policy cannot select the store by its host name, and pods fetch
+    cloud credentials from other addresses and ports.
     """
     return {"to": user_peers(access.backups_to)} if access.backups_to else {}
 

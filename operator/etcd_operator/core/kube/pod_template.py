@@ -1,6 +1,7 @@
 """Applies a `PodTemplate` to a generated pod, and derives the templates of other pods from that of the members.
 
-A pod is built in layers: the operator's defaults, what it inherits from the members, and its own template.
+A proxy or helper pod is built from three layers: the operator's defaults, the settings that the pod inherits from the
+members, and the user's template for that pod. Later layers take precedence.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -12,7 +13,8 @@ from etcd_operator.api.pods import PodTemplate
 from etcd_operator.core.kube.merge import MERGE_KEYS, keyed_items, merge, merge_key_problems
 from etcd_operator.core.kube.names import GROUP, Manifest, object_labels
 
-#: The fields of the members' pod spec that a namespace's policies and nodes also require of other pods.
+#: The fields that other pods inherit from the members' pod spec. If the members need these fields to be admitted and to
+#: run, other pods in the namespace usually need them too.
 _INHERITED_FIELDS = (
     "dnsConfig",
     "dnsPolicy",
@@ -27,7 +29,7 @@ _INHERITED_FIELDS = (
     "serviceAccountName",
     "tolerations",
 )
-#: Annotations that name a container of the member pod. The API server rejects the first kind on any other pod.
+#: Annotations that name a container of the member pod. The API server rejects the AppArmor ones on other pods.
 _CONTAINER_ANNOTATION_PREFIXES = ("container.apparmor.security.beta.kubernetes.io/", "kubectl.kubernetes.io/default-")
 #: A later layer replaces these fields. If they were merged, a pod could never run on other nodes than the members.
 _REPLACED_FIELDS = ("nodeSelector", "affinity")
@@ -72,7 +74,8 @@ def inherited_template(cluster: EtcdClusterSpec, container: str) -> PodTemplate:
         spec["affinity"] = {"nodeAffinity": affinity["nodeAffinity"]}
     if security_context := container_patch(members, "etcd").get("securityContext"):
         spec["containers"] = [{"name": container, "securityContext": security_context}]
-    # With these labels, another pod would count as a member, and could take a member's node or hide a colocation.
+    # Do not inherit the labels that spread the members. The scheduler would count the other pod as a member, which
+    # could keep a member off a node, or make an uneven spread of the members look even.
     spreading_keys = {key for selector in spreading_selectors(members) for key in selector_keys(selector)}
     labels = {
         key: value

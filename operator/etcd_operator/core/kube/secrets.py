@@ -1,7 +1,7 @@
 """Chooses the type of a Secret when it is written.
 
 The type is immutable, so changing it would mean deleting the Secret. A crash at that point could lose a CA key. An
-existing Secret therefore keeps its type, and builders omit the type so that a difference does not count as drift.
+existing Secret therefore keeps its type, and desired manifests omit the type, so that it never counts as drift.
 """
 
 from etcd_operator.core.kube.names import Manifest

@@ -1,10 +1,13 @@
 """Decides which shard of the operator manages an object.
 
-Labels say which shard should manage an EtcdCluster. They cannot exclude another shard, because each shard sees a change
-at a different time. The assignment in `status.shard` does: a shard acts only on objects that it holds, and every change
-of it has the object's resourceVersion as a precondition. Tenants cannot write the status, and a copy of an object does
-not keep it. An object without an assignment belongs to the default shard, so an operator without shards writes no
-assignments.
+A shard is an operator Deployment that manages a subset of the EtcdClusters. The labels of an EtcdCluster select the
+shard that should manage it. Labels alone cannot keep two shards from acting at once, because each shard sees a label
+change at a different time.
+
+The field `status.shard`, called the assignment, therefore names the one shard that may act on an object. That shard is
+the object's holder. Every write of the assignment has the object's resourceVersion as a precondition. The assignment is
+in the status because tenants cannot write there, and because a copy of an object loses its status. An object without an
+assignment belongs to the default shard, so an operator without shards writes no assignments.
 """
 
 from collections.abc import Mapping, Sequence
@@ -103,8 +106,9 @@ def referenced_cluster(raw: Manifest) -> tuple[str, str]:
 
 
 def dependent_target(own_shard: str, namespace: str, cluster: ClusterSharding | None) -> str | None:
-    """Return the shard for an object of another kind in `namespace`, or None while its cluster moves."""
-    # The assignment of a binding that is not allowed must not reveal that the cluster exists.
+    """Return the shard for an object in `namespace` that refers to `cluster`, or None while that changes its shard."""
+    # If a binding's namespace may not use the cluster, the binding's assignment must not reveal that the cluster
+    # exists.
     if cluster is None or namespace not in cluster.allowed_namespaces:
         return DEFAULT_SHARD
     is_leaving = cluster.assignment.shard == own_shard and cluster.selected_shard != own_shard
@@ -112,7 +116,11 @@ def dependent_target(own_shard: str, namespace: str, cluster: ClusterSharding | 
 
 
 def decide(own_shard: str, assignment: ShardAssignment, target: str | None) -> Action:
-    """Return what `own_shard` does with an object that belongs in the `target` shard. None means that it must wait."""
+    """Return what `own_shard` does with an object.
+
+    Args:
+        target: The shard that should manage the object, or None while the object's cluster changes its shard.
+    """
     is_holder = assignment.shard == own_shard and assignment.state != "Released"
     if target is None:
         return Action.IGNORE

@@ -202,7 +202,7 @@ class Secret(KubeObject):
 
     @cached_property
     def data(self) -> dict[str, bytes]:
-        """The decoded data, which must not be modified. A value that is not valid base64 is omitted and so reissued."""
+        """The decoded data, which must not be modified. A value that is not valid base64 counts as missing."""
         data = {}
         for key, value in (self.raw.get("data") or {}).items():
             with suppress(ValueError):

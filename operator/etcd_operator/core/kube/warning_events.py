@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 
-#: Warning events about younger objects are ignored, because normal provisioning and mounting also produce them.
+#: Warning events are ignored until their object has this age, because normal provisioning and mounting also cause them.
 WARNING_GRACE_PERIOD = timedelta(seconds=8)
 
 
@@ -19,6 +19,9 @@ class WarningEvent:
 
 
 def find_pod_warning(events: Iterable[WarningEvent], pod: str) -> WarningEvent | None:
-    """Return the first event that can explain why the pod does not start. A failed probe concerns an earlier start."""
+    """Return the first event that can explain why the pod does not start.
+
+    Events about failed probes are skipped, because they are from a container that had already started.
+    """
     candidates = (event for event in events if event.kind == "Pod" and event.name == pod)
     return next((event for event in candidates if event.reason != "Unhealthy"), None)

@@ -2,7 +2,10 @@
 
 A pod runs `task.subcommand` with `encode_task(task)` in `MIGRATION_TASK_VARIABLE`. Its termination message has the
 format of `core.helper.protocol`, and `decode_result` reads the result. Every program can run again after a failure.
-Cluster IDs are in hex, and a fence ID is a result of `core.etcd.fence.fence_id`.
+
+The source is the etcd that has the data, and the target is the EtcdCluster that receives a copy of it. A fence is an
+etcd alarm that blocks writes, and lifting the fence disarms that alarm. A fence ID is the alarm's member ID
+(`core.etcd.fence.fence_id`). Cluster IDs are in hex.
 """
 
 import json
@@ -28,7 +31,7 @@ MAX_RESULT_BYTES: Final = 2900
 MAX_ENDPOINTS: Final = 16
 MAX_ENDPOINTS_BYTES: Final = 1400
 
-#: How long the lease pod continues after the target has opened.
+#: How long the lease pod keeps renewing leases after the target has begun to accept writes.
 LEASE_RENEWAL_SECONDS: Final = 600.0
 
 
@@ -53,10 +56,10 @@ class CheckTask:
     """Inspect the source without changing it. Problems of the source are part of the `CheckResult`.
 
     Attributes:
-        target: The later pods must reach the target, so the check tries it too. None skips this.
-        target_cluster_id: The source must have another ID.
-        own_pod: `NAMESPACE/NAME` of the check pod. The source holds the host cluster's data if it stores this pod. The
-            search reads every key name. "" skips it.
+        target: The check also connects to the target, because later pods must reach it. None skips this.
+        target_cluster_id: The target's ID. A source with the same ID is the target itself, which is a blocker.
+        own_pod: `NAMESPACE/NAME` of the check pod. A source that stores this pod is the etcd of the Kubernetes cluster
+            in which the operator runs. The search for the pod reads every key name. "" skips the search.
         kubernetes_prefix, kubernetes_uid: The `--etcd-prefix` and the UID of the namespace kube-system of the
             Kubernetes cluster whose data the source must hold. An empty UID skips this check.
     """
@@ -141,13 +144,13 @@ class CheckResult:
 class CopyTask:
     """Fence the source and save a backup to the store in `STORE_VARIABLE`. Progress is served as for any backup.
 
-    The program never lifts the fence, so the source may be fenced after any failure. Once the backup exists, another
-    run returns it and does not fence again.
+    The program never lifts the fence, so the source may be fenced after any failure. If the backup already exists, the
+    program reports that backup and does not fence the source again.
 
     Errors: WRONG_CLUSTER, SOURCE_ALARM, FENCE_LIFTED, SOURCE_CHANGED, ETCD_ERROR, and those of a store.
 
     Attributes:
-        backup_name: The name in the store. Each attempt needs its own.
+        backup_name: The name in the store. Each cutover attempt needs a new name.
         uid, namespace, name: Identify the EtcdMigration in the backup's manifest.
     """
 
@@ -180,7 +183,7 @@ class VerifyTask:
     ETCD_ERROR. Only the last is retryable.
 
     Attributes:
-        empty_target_cluster_id: The target's ID before the restore. It serves the copy once it has another ID.
+        empty_target_cluster_id: The target's ID before the restore. Any other ID shows that it serves the copy.
         revision: `CopyResult.revision`.
     """
 
@@ -207,9 +210,10 @@ class VerifyResult:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LiftTask:
-    """Disarm one fence on the source. Success means that a quorum confirmed its absence. The result is empty.
+    """Disarm one fence on the source. The task succeeds once a quorum confirms that the alarm is gone.
 
-    Errors: WRONG_CLUSTER and ETCD_ERROR. Both are retryable, because the source may return.
+    The result is empty. Errors: WRONG_CLUSTER and ETCD_ERROR. Both are retryable, because the source may become
+    reachable again.
     """
 
     subcommand: ClassVar[str] = "migration-lift"
@@ -224,7 +228,7 @@ class LeasesTask:
     """Renew on the target the leases that are alive on the source. The result is empty.
 
     The program waits for the copy as a `VerifyTask` does. It ends when no lease is alive, or `LEASE_RENEWAL_SECONDS`
-    after it has seen the target open.
+    after it has seen that the target accepts writes.
     """
 
     subcommand: ClassVar[str] = "migration-leases"
@@ -250,7 +254,7 @@ def decode_task(task_type: type[T], text: str) -> T:
 
 
 def decode_result(result_type: type[T], result: Mapping[str, Any]) -> T | None:
-    """Convert `Succeeded.result`. Return None if it is not a valid `result_type`, which then proves nothing."""
+    """Convert `Succeeded.result` to `result_type`. Return None if it is invalid, which must not count as success."""
     # Every field of a CheckResult has a default, so an unreadable report would look like a check without blockers.
     if not result:
         return None

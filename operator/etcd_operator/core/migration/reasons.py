@@ -1,6 +1,7 @@
 """The reasons in the status and the events of an EtcdMigration.
 
-A phase is also a reason. Others come from the check pod (`protocol.CheckReason`) and from the ApiServerBinding.
+Conditions also use the name of the current phase as a reason. Further reasons come from the check pod
+(`protocol.CheckReason`) and from the ApiServerBinding.
 """
 
 from enum import StrEnum
@@ -33,7 +34,7 @@ class MigrationReason(StrEnum):
     QUOTA_ALMOST_FULL = "QuotaAlmostFull"
     FENCE_TIMEOUT_TOO_SHORT = "FenceTimeoutTooShort"
 
-    # Causes of an abort. A blocker that appears in the phase Preparing is one too.
+    # Causes of an abort. A blocker that appears in the phase Preparing also causes an abort.
     CANCELED = "Canceled"
     DEADLINE_EXCEEDED = "DeadlineExceeded"
     SOURCE_REPLACED = "SourceReplaced"

@@ -9,7 +9,7 @@ from typing import TypeVar, TypeVarTuple
 Arguments = TypeVarTuple("Arguments")
 Result = TypeVar("Result")
 
-#: Limit for the arguments that one function keeps. The certificates of a thousand clusters have about 5 MiB.
+#: Total size limit for one function's cached arguments. The certificates of a thousand clusters have about 5 MiB.
 MAX_CACHED_BYTES = 8 * 1024**2
 #: Larger arguments are not cached, so that a few of them cannot evict all other entries.
 _MAX_ENTRY_BYTES = 128 * 1024

@@ -28,7 +28,7 @@ MANAGED_CA_ORGANIZATION = "externaletcd.io"
 #: Limits for one PEM value with certificates.
 MAX_BUNDLE_BYTES = 64 * 1024
 MAX_BUNDLE_CERTIFICATES = 32
-#: A leaf and its intermediate CAs. Each of them is compared with every CA of a bundle.
+#: Limit for a leaf and its intermediate CAs. It is low, because each of them is verified against every CA of a bundle.
 MAX_CHAIN_CERTIFICATES = 6
 #: The cost of a signature grows with the cube of the key size. An RSA key of 4096 bits has 3.3 KiB as PEM.
 MAX_KEY_BYTES = 4 * 1024
@@ -188,13 +188,15 @@ def needs_renewal(
 ) -> str | None:
     """Return a user-facing reason to reissue the certificate, or None if there is none.
 
-    A certificate that expires with its CA is not renewed for age. Each replacement would be due sooner, and the
-    constant renewals would starve the CA rotation. This caused a quorum loss in an experiment.
+    A certificate that expires together with its CA is not renewed because of its age. A replacement could not last
+    longer, so the renewals would become ever more frequent and keep the CA rotation from running. This caused a quorum
+    loss in an experiment.
 
     Args:
         common_name: The desired common name, or "" for none.
         desired_names: DNS names and IP addresses. A missing or an extra name requires renewal.
-        renew_before: Time before expiry. It is capped at half the lifetime, so that a new certificate is never due.
+        renew_before: How long before expiry to renew. It is capped at half the lifetime, so that a new certificate is
+            never due.
         ca: PEM certificate of the current signing CA, against which the signature is verified.
     """
     if now >= info.renewal_time(renew_before) and info.not_after < inspect(ca).not_after:
@@ -261,7 +263,7 @@ def load_key(pem: bytes) -> SigningKey:
 
 
 def _is_valid_rsa_key(key: rsa.RSAPrivateKey) -> bool:
-    """Check the relations between the numbers (RFC 8017, 3.2), then one signature, which fails without primes."""
+    """Check the key's numbers (RFC 8017, 3.2). Then verify a test signature, which fails if p or q is not prime."""
     numbers = key.private_numbers()
     p, q, d = numbers.p, numbers.q, numbers.d
     n, e = numbers.public_numbers.n, numbers.public_numbers.e

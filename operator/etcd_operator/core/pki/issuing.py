@@ -42,7 +42,8 @@ def generate_ca(
 ) -> KeyPair:
     """Create a self-signed CA that cannot sign intermediate CAs. `now` must be timezone-aware.
 
-    With a `namespace`, the subject marks the CA as managed by the operator there. See `managed_namespace`.
+    With a `namespace`, the subject records that the operator created the CA for that namespace. See
+    `CertInfo.managed_namespace`.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _name(common_name)
@@ -74,8 +75,10 @@ def issue(
 ) -> KeyPair:
     """Issue a certificate for `key_pem`, or by default for a new key. It expires no later than the CA.
 
-    A member's certificate needs both usages, because etcd's JSON gateway presents it as a client. An empty
-    `common_name` gives an empty subject. Raises `PKIError` if the CA is unreadable or expired, or if a name is invalid.
+    A member's certificate needs both `server` and `client`, because etcd's JSON gateway also uses it as a client
+    certificate. An empty `common_name` gives an empty subject.
+
+    Raises `PKIError` if the CA is unreadable or expired, or if a name is invalid.
     """
     signer, signer_key = load_certificate(ca.cert_pem), load_key(ca.key_pem)
     not_after = min(now + lifetime, signer.not_valid_after_utc)
@@ -158,7 +161,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _issuer_key_identifier(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
-    """Use the CA's subject key identifier, which a user-provided CA can derive in any way, or else hash its key."""
+    """Copy the CA's subject key identifier, because it need not be a hash of the key. If it has none, hash the key."""
     try:
         key_id = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:

@@ -27,7 +27,8 @@ _META_PAGES: Final = 2
 #: bbolt uses the page size of the machine that created the file.
 _PAGE_SIZES: Final = (4096, 8192, 16384, 32768, 65536)
 _MAX_KEY_BYTES: Final = 32768
-#: The most that is read at once. It covers a page's elements, and a key of etcd's default request limit.
+#: The limit for reading one page or value. It is enough for all element headers of a page, and for the largest key that
+#: fits into etcd's default request size.
 MAX_READ_BYTES: Final = 2 * 1024 * 1024
 #: How much of the file `parse_header` needs.
 HEADER_BYTES: Final = _META_PAGES * max(_PAGE_SIZES)
@@ -49,7 +50,7 @@ class Header:
 
 
 class Entry(NamedTuple):
-    """An entry of a bucket. `value` has at most `MAX_READ_BYTES`, and `size_bytes` is the space that it all takes."""
+    """An entry of a bucket. `value` is truncated to `MAX_READ_BYTES`. `size_bytes` is the whole entry's stored size."""
 
     key: bytes
     value: bytes
@@ -91,7 +92,7 @@ def _fnv1a(data: bytes) -> int:
 
 
 class Database:
-    """One pass over a seekable file: each bucket can be read once. All methods raise `InvalidSnapshotError`."""
+    """Reads a seekable bbolt file. Each bucket can be read only once. All methods can raise `InvalidSnapshotError`."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
@@ -104,7 +105,7 @@ class Database:
 
     @property
     def visited_bytes(self) -> int:
-        """The size of the pages that were read. After all buckets, this is etcd's size in use."""
+        """The size of the pages that were read. After all buckets have been read, this is etcd's `dbSizeInUse`."""
         return self._visited_pages * self.header.page_bytes
 
     def buckets(self) -> Iterator[tuple[bytes, Iterator[Entry]]]:
@@ -143,7 +144,7 @@ class Database:
         self._visited_pages += 1
 
     def _read_page(self, page_id: int) -> tuple[bytes, int]:
-        """Return the start of a page with its overflow pages, and their whole size."""
+        """Return a page with up to `MAX_READ_BYTES` of its overflow pages, and the full size of all these pages."""
         page_bytes = self.header.page_bytes
         self._file.seek(page_id * page_bytes)
         page = self._file.read(page_bytes)
@@ -157,7 +158,7 @@ class Database:
         return page, (1 + overflow) * page_bytes
 
     def _leaf_entries(self, page: bytes, *, offset: int, size_bytes: int) -> Iterator[Entry]:
-        """Yield the entries of a leaf of `size_bytes` at `offset` in the file. `page` is its start."""
+        """Yield the entries of the leaf at `offset` in the file. `page` may hold only the start of its `size_bytes`."""
         if len(page) < _PAGE.size or _PAGE.unpack_from(page)[1] != _LEAF_PAGE:
             raise _corrupt()
         elements = _elements(page)

@@ -13,9 +13,10 @@ from etcd_operator.core.snapshot.errors import damaged, not_a_snapshot
 MAX_COUNTED_REVISIONS: Final = 8_000_000
 #: The keys are compared in this many groups, so that only one group needs a dictionary at a time.
 _GROUPS: Final = 256
-#: An entry of the bucket `key` is named MAIN_SUB, with 8 bytes for each number. A deletion has one more byte.
+#: The name of an entry in the bucket `key` is its revision: 8 bytes for the main revision, "_", and 8 bytes for the sub
+#: revision. The name of a deletion has one more byte.
 _REVISION_BYTES: Final = 17
-#: Leaves room for the revision bump in etcd's 64 bits.
+#: A restore raises the revision (`core.backup.revision_bump`), and the result must fit into etcd's 64-bit integer.
 _MAX_REVISION: Final = 2**62
 #: The protobuf tag of KeyValue.key, which is the first field.
 _KEY_TAG: Final = b"\x0a"
@@ -30,7 +31,7 @@ _SETTINGS: Final = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Settings:
-    """The facts that need only a few pages.
+    """The properties of a snapshot that can be read from a few pages of its database.
 
     Attributes:
         version: The higher one of the cluster version and the storage version, such as "3.5". It is "" if etcd had not
@@ -45,11 +46,11 @@ class Settings:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Contents:
-    """The facts that need all pages.
+    """The properties of a snapshot that can be measured only by reading its whole database.
 
     Attributes:
-        stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. Old releases
-            can compact their latest entries away, so etcd's revision can be higher: see `Settings`.
+        stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. In old etcd
+            releases, a compaction can delete the latest entries, so `Settings.compacted_revision` can be higher.
         keys: The number of keys, or None if there are more than `MAX_COUNTED_REVISIONS`.
         size_bytes: The size of the database, to which etcd's quota applies.
         in_use_bytes: The size without free pages.

@@ -17,5 +17,5 @@ def damaged(cause: str) -> InvalidSnapshotError:
 
 
 def not_a_snapshot(message: str) -> InvalidSnapshotError:
-    """Return the error for a file of another kind."""
+    """Return the error for a file that is not an etcd snapshot in a supported format."""
     return InvalidSnapshotError(ErrorCode.NOT_A_SNAPSHOT, message)

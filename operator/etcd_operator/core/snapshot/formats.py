@@ -29,12 +29,12 @@ Format = Literal["raw", "gzip", "zstd", "zip"]
 #: How much of the file `detect_format` needs.
 SIGNATURE_BYTES: Final = 512
 _CHUNK_BYTES: Final = 2 * 1024 * 1024
-#: How much larger than its database a member's file can be. bbolt allocates 16 MiB ahead, and the file can grow while
-#: it is copied.
+#: The limit for unused space after the database in a copy of member/snap/db. bbolt allocates 16 MiB ahead, and the file
+#: can grow while it is copied.
 MAX_PADDING_BYTES: Final = 128 * 1024 * 1024
-#: A member's file has a multiple of this size. etcdutl relies on that too (hasChecksum in etcdutl/snapshot).
+#: The size of member/snap/db is a multiple of this value. etcdutl relies on that too (hasChecksum in etcdutl/snapshot).
 _SECTOR_BYTES: Final = 512
-#: The 128 MiB that the zstd command accepts by default, and writes with --long.
+#: Limits the zstd window to 128 MiB. The zstd command accepts this size by default, and writes it with --long.
 _ZSTD_WINDOW_LOG: Final = 27
 #: zipfile reads the list of entries at once, and needs several times its size in memory.
 _MAX_ZIP_READ_BYTES: Final = 2 * _CHUNK_BYTES
@@ -45,7 +45,7 @@ _COMPRESSIONS: Final[dict[Format, bytes]] = {
     "zip": rb"PK\x03\x04|PK\x05\x06",
 }
 _RECOMPRESS: Final = "Decompress it. You can compress it again with gzip, zstd or zip."
-#: Messages by the pattern of the first bytes.
+#: Error messages for files that are not snapshots, by a regular expression for the file's first bytes.
 _OTHER_FILES: Final = {
     rb"\Z": "The file is empty. Copy it again, or save a new snapshot.",
     rb".{257}ustar": "The file is a tar archive. Extract the snapshot from it.",
@@ -57,7 +57,10 @@ _OTHER_FILES: Final = {
     rb"\xfd7zXZ\x00": f"The file is compressed with xz, which is not supported. {_RECOMPRESS}",
     rb"BZh": f"The file is compressed with bzip2, which is not supported. {_RECOMPRESS}",
     rb"\x04\x22\x4d\x18": f"The file is compressed with LZ4, which is not supported. {_RECOMPRESS}",
-    rb"SQLite format 3": "The file is an SQLite database, not an etcd snapshot. Migrate its cluster to etcd first.",
+    rb"SQLite format 3": (
+        "The file is an SQLite database, not an etcd snapshot. Migrate the cluster that wrote it from SQLite to etcd, "
+        "and then save a snapshot."
+    ),
     rb'\{\s*"name": "[^"]*",\s*"backup":': (
         "The file is the manifest of an EtcdBackup. Restore that backup by its name, without .json."
     ),
@@ -65,7 +68,7 @@ _OTHER_FILES: Final = {
 
 
 def detect_format(head: bytes) -> Format:
-    """Return the format of a file from its first `SIGNATURE_BYTES`. Raises `InvalidSnapshotError` for any other."""
+    """Return the format of a file from its first `SIGNATURE_BYTES`. Raises `InvalidSnapshotError` if unsupported."""
     if is_bbolt(head):
         return "raw"
     for name, pattern in _COMPRESSIONS.items():
@@ -83,7 +86,8 @@ def unpack_database(file: BinaryIO, *, allow_missing_checksum: bool) -> Generato
     The first chunk is enough for `parse_header`. The data is valid only if the iteration ends without an error.
 
     Raises:
-        InvalidSnapshotError: The file cannot be restored. For `CHECKSUM_MISSING`, the caller adds how to accept it.
+        InvalidSnapshotError: The file cannot be restored. For `CHECKSUM_MISSING`, the caller must add to the message
+            how the user can allow a file without a checksum.
     """
     try:
         with _decompressed(file) as content:
@@ -125,7 +129,7 @@ def _open_zip_entry(file: BinaryIO) -> Any:
         if entries[0].compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
             raise NotImplementedError
         return archive.open(entries[0])
-    except RuntimeError:  # It includes NotImplementedError.
+    except RuntimeError:  # NotImplementedError is a subclass.
         message = "The zip archive is encrypted, or uses a method other than Deflate. Extract the snapshot from it."
         raise not_a_snapshot(message) from None
     except (ValueError, OverflowError):

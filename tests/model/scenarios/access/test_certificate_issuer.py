@@ -352,7 +352,7 @@ def test_issuer_that_signs_with_the_ca_of_another_cluster_is_not_used(empty: Iss
     empty.issuers["corp"].ca = Hierarchy(theirs, theirs)
     empty.apply(spec())
     run(empty, 10)
-    assert_reported(empty, "The operator created its CA for another EtcdCluster")
+    assert_reported(empty, "a CA that the operator created for another EtcdCluster")
     assert empty.store.get("Secret", "a-client") is None
 
 

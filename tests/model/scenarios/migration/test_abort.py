@@ -158,6 +158,8 @@ def test_source_is_lifted_while_the_target_cannot_roll_back() -> None:
     world.run_until(lambda: world.condition("SourceFenced")[0] == "False", steps=6)
     world.step()
     assert (world.status.phase, world.condition("Degraded")) == ("Aborting", ("True", "TargetNotReset"))
+    assert "Set its spec.paused to false." in (world.status.message or "")
+    assert "PersistentVolumeClaims" not in (world.status.message or "")
     world.edit("EtcdCluster", "a", {"spec": {"paused": False}})
     world.assert_aborted("Canceled")
 

@@ -89,7 +89,8 @@ def test_suspended_schedule_starts_no_run() -> None:
             "Replace",
             {"replaces": frozenset({"a-20261121-0800"})},
             run_not_started(
-                "The next backup is waiting for a-20261121-0830, which already replaced an unfinished backup."
+                "The next backup is waiting for a-20261121-0830 to finish. So that slow backups can complete, "
+                "spec.concurrencyPolicy Replace does not cancel a backup that itself replaced an earlier one."
             ),
         ),
     ],

@@ -367,7 +367,7 @@ spec:
                   description: |-
                     Whether the stored backup is kept (Retain) or deleted (Delete) when this EtcdBackup is deleted.
 
-                    A recreated EtcdBackup keeps the stored backup unless annotation externaletcd.io/owns-stored-backup is its UID.
+                    If this object was recreated from an export, the original may still use the stored backup. Delete then applies only if you set the annotation externaletcd.io/owns-stored-backup to the UID of this object.
                   type: string
                   enum:
                     - Retain
@@ -477,9 +477,9 @@ spec:
                       maxLength: 20
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                        next one has not started yet. Revoked: the shard has no leader, and another one is about
-                        to take over.'
+                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
+                        and another shard is about to take over.'
                       type: string
                       enum:
                         - Active

@@ -372,7 +372,7 @@ spec:
                   default: Checksum
                 concurrencyPolicy:
                   description: |-
-                    What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it, but never twice in a row, so that slow backups can finish.
+                    What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it, unless that backup has itself replaced an earlier one. This exception lets slow backups finish.
 
                     A backup that has not started, for example because a Secret is missing, is always replaced.
                   type: string
@@ -421,8 +421,8 @@ spec:
                       maximum: 10000
                     maxAge:
                       description: How long to retain backups, such as 336h for two weeks, measured back from the
-                        latest successful backup. Periods without backups do not count, so nothing expires while
-                        no new backups are taken.
+                        latest successful backup. Periods in which scheduled backups failed or were missed do not
+                        count, so nothing expires during an outage.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -533,9 +533,9 @@ spec:
                       maxLength: 20
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                        next one has not started yet. Revoked: the shard has no leader, and another one is about
-                        to take over.'
+                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
+                        and another shard is about to take over.'
                       type: string
                       enum:
                         - Active

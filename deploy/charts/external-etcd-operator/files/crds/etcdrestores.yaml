@@ -424,7 +424,7 @@ spec:
                   description: |-
                     Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
 
-                    The snapshot is encrypted for the recipients of a schedule of the cluster. If there are none, it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption.
+                    If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If none of these exist, it is not encrypted.
                   type: boolean
                   default: true
                 rollback:
@@ -433,9 +433,9 @@ spec:
                   default: false
                 forMigration:
                   description: |-
-                    Set by an EtcdMigration to restore an exact copy of a fenced etcd. Immutable.
+                    Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
 
-                    The copy keeps its revisions, its history and its fence, so the cluster rejects writes after the restore. It must be fenced beforehand. A rollback returns to the previous data and lifts the fence. It is refused after the copy has been opened.
+                    The copy keeps the source's revisions, its history, and the alarm with which the migration blocks writes (the fence). The EtcdCluster must have that alarm before the restore, and still rejects writes afterward. A rollback returns to the previous data and disarms the alarm. A rollback is refused once writes to the copy have been enabled.
                   type: boolean
                   x-kubernetes-validations:
                     - message: 'is immutable: delete this EtcdRestore and create another'
@@ -461,9 +461,9 @@ spec:
                       maxLength: 20
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped, and the
-                        next one has not started yet. Revoked: the shard has no leader, and another one is about
-                        to take over.'
+                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
+                        and another shard is about to take over.'
                       type: string
                       enum:
                         - Active
@@ -473,7 +473,7 @@ spec:
                   description: |-
                     Phase of the restore.
 
-                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being staged next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. The restore starts if you unset it.
+                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. The restore starts if you unset it.
                   type: string
                   enum:
                     - Pending

@@ -49,9 +49,10 @@ _KUBEADM_CONFIG_MAP = "kubeadm-config"
 _REQUEST_TIMEOUT_SECONDS = 5.0
 #: For all requests of one observation, including all pages of its lists.
 READ_TIMEOUT_SECONDS = 15.0
-#: An agent logs several heartbeats in this time, even if etcd does not respond.
+#: A node agent that waits for a migration logs several status lines (heartbeats) in this time, even if etcd does not
+#: respond.
 _HEARTBEAT_MAX_AGE_SECONDS = 3
-#: The API server waits much longer for the kubelet of a node that is down.
+#: Timeout for reading an agent's log. The API server would wait much longer for the kubelet of a node that is down.
 _HEARTBEAT_TIMEOUT_SECONDS = 3.0
 _HEARTBEAT_LOG_LINES = 5
 MAX_HEARTBEAT_LOG_BYTES = 4 * KIB
@@ -67,7 +68,12 @@ class ControlPlanes:
     """Connects to and reads the target clusters of all kubeadm bindings."""
 
     def __init__(self, kube: Kube, networks: Sequence[Network] = ()) -> None:
-        """`kube` is the client for the host cluster, in which the operator runs. `networks` limits the targets."""
+        """Create the reader.
+
+        Args:
+            kube: The client for the host cluster, in which the operator runs.
+            networks: The addresses to which a kubeconfig may point. Empty allows all.
+        """
         self._may_connect = partial(is_allowed_address, networks=networks or ALL_NETWORKS)
         self._kube = kube
         self._clients: dict[tuple[str, str], _CachedClient] = {}
@@ -149,7 +155,7 @@ class ControlPlanes:
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
 
     async def _read(self, kube: Kube, target: KubeadmTarget) -> ControlPlane:
-        # The requests are sequential, so that a binding holds at most one unchecked response.
+        # The requests are sequential, so that each binding keeps at most one unvalidated response in memory.
         uid = await _read_cluster_uid(kube)
         nodes = await _list(kube, NODES, None, labels=target.node_selector)
         secrets = await _list(kube, SECRETS, KUBE_SYSTEM, labels=AGENT_LABELS, metadata_only=True)
@@ -186,7 +192,10 @@ class ControlPlanes:
 
 
 async def _with_heartbeat(kube: Kube, node: ControlPlaneNode) -> ControlPlaneNode:
-    """Read the log of a waiting agent. The kubelet answers this request, so it works in a fenced cluster."""
+    """Add the last heartbeat from the log of an agent that waits for a migration.
+
+    The kubelet serves the log, so this works while the migration blocks writes to the cluster's etcd.
+    """
     agent = node.agent
     if agent is None or has_finished(agent) or AGENT_FENCE_ANNOTATION not in agent.annotations:
         return node
@@ -227,7 +236,10 @@ async def _list(kube: Kube, resource: Resource, namespace: str | None, **selecti
 
 
 async def _read_kubeadm_config(kube: Kube) -> Manifest | None:
-    """Raises `InvalidObjectError` for a configuration that is too large, because it could not be kept up to date."""
+    """Return the kubeadm-config ConfigMap, or None if it does not exist.
+
+    Raises `InvalidObjectError` if the configuration is too large, because the operator could not keep it up to date.
+    """
     raw = await kube.get(CONFIGMAPS, KUBE_SYSTEM, _KUBEADM_CONFIG_MAP)
     if raw is None:
         return None

@@ -40,7 +40,7 @@ class Resolution:
     Attributes:
         addresses: The `ip:port` to dial, by URL.
         unavailable: The error, for an allowed Service that has no pod to dial.
-        refused: The error, for any other URL. It does not depend on what is at that address.
+        refused: The error, for a URL that is invalid or not allowed. It reveals nothing about what is at that address.
     """
 
     addresses: dict[str, str] = field(default_factory=dict)

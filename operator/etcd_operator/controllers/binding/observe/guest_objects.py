@@ -1,6 +1,6 @@
 """The fields that the operator reads from the objects of a kubeadm cluster, with their types and limits.
 
-The user chooses the server, so no schema has validated its responses. Fields that are not listed here are dropped.
+The user's kubeconfig can point to any server, so the responses are untrusted. Fields that are not listed are dropped.
 """
 
 from datetime import datetime

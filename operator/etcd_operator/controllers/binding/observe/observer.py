@@ -119,7 +119,8 @@ class Observer:
         urls, namespace = split_servers(servers), observed.binding.metadata.namespace
         old = await self._destinations.resolve(urls, namespace)
         new = await self._destinations.resolve(desired.servers, namespace)
-        # A server that is down can be skipped. One that is refused may be the one that has the data.
+        # A server that is down can be skipped. A server that the operator may not connect to cannot, because it may be
+        # the one that has the data.
         if errors := old.refused or (old.unavailable if not old.addresses else {}):
             return Comparison(servers=servers, problem=next(iter(errors.values())))
         try:

@@ -64,8 +64,8 @@ def check_cluster_uid(observed: Observation, desired: EtcdClientConfig | None) -
 def check_split_brain(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Prevent API servers from writing to two etcd clusters with different data while nodes switch one at a time.
 
-    Each agent normally compares the data first. That gives no protection if different data is accepted or an API
-    server specifies no etcd.
+    The agent that edits a node's manifest normally compares the data first. This rule covers the cases in which it
+    does not: `spec.acceptDifferentData` is true, or an API server has no --etcd-servers.
     """
     cluster = observed.cluster
     if cluster is None or len(observed.nodes) + len(observed.unselected_api_servers) < 2:

@@ -1,7 +1,8 @@
 """Chooses the next step for a kubeadm control plane: one node at a time, an unhealthy node first.
 
-All progress is visible in the target cluster, in the mirror pods and the completed agent pods. An operator crash
-therefore costs at most one extra agent run that changes nothing.
+An agent is a pod that edits one node's kube-apiserver manifest. All progress is visible in the kubeadm cluster, in the
+mirror pods and the completed agent pods. An operator crash therefore costs at most one extra agent run that changes
+nothing.
 """
 
 import json
@@ -106,7 +107,10 @@ def certificate_files(observed: Observation, desired: EtcdClientConfig) -> dict[
 
 
 def is_retirement_due(observed: Observation) -> bool:
-    """Return whether the stacked etcd must stop. All nodes need it until the last API server has left it."""
+    """Return whether `spec.stackedEtcd` is Retire and all API servers use the EtcdCluster.
+
+    The stacked etcd members must keep running on all nodes until the last API server has stopped using them.
+    """
     return observed.binding.spec.stacked_etcd == "Retire" and all(
         uses_cluster(observed, node) for node in observed.nodes
     )
@@ -276,7 +280,10 @@ def _wait_before_restart(node: ControlPlaneNode, unhealthy: Sequence[str]) -> Wa
 
 
 def _run_agent(observed: Observation, node: ControlPlaneNode, task: Task, files: Mapping[str, bytes]) -> NodeStep:
-    """Start an agent, deleting the previous one first. If that one just ran the same task, wait for the mirror pod."""
+    """Start an agent, or delete the previous agent first.
+
+    If the previous agent has just run the same task, wait until the mirror pod shows its change.
+    """
     if problems := helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.agent"):
         return Problem(reason=Reason.INVALID_SPEC, message=sentences(*problems))
     if node.agent is None:

@@ -23,7 +23,8 @@ from etcd_operator.core.kube.views import KubeObject
 
 _CONFIG_KEY = "ClusterConfiguration"
 _PREFIX_FLAG = "etcd-prefix"
-#: The key of the saved settings that exists only while the binding sets the compaction interval.
+#: The key for the original compaction interval in the `ORIGINAL` annotation. It exists only while the binding overrides
+#: that interval.
 _COMPACTION_KEY = "compactionInterval"
 #: Path, without extension, of the API server's client certificate and key for kubeadm's stacked etcd.
 _STACKED_CLIENT_CERT = "/etc/kubernetes/pki/apiserver-etcd-client"
@@ -92,7 +93,7 @@ def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None
 
 
 def _stacked_etcd_url(config_map: Manifest) -> str:
-    """Return the loopback URL in the family of the API server's address, which is that of the first Service range."""
+    """Return the stacked etcd's loopback URL. Its IP family is that of the first range in `serviceSubnet`."""
     networking = (_read(config_map) or {}).get("networking") or {}
     primary_range = str(networking.get("serviceSubnet", "")).partition(",")[0]
     return "https://[::1]:2379" if ":" in primary_range else "https://127.0.0.1:2379"

@@ -1,8 +1,15 @@
-"""Plans a binding that has `spec.migration`: the checks, the waiting agents, and the condition ReadyForCutover.
+"""Plans a binding that an EtcdMigration controls through `spec.migration`, and its condition ReadyForCutover.
 
-The agents decide when to switch (`agent.apiserver.standby`), so the operator only starts and observes them. An agent of
-the current attempt is never replaced before an API server has switched. The status of the EtcdCluster can be out of
-date, and a fenced cluster could not start the replacement.
+The migration copies a kubeadm cluster's etcd (the source) into the EtcdCluster. During this cutover, both have a fence,
+which is an etcd alarm that blocks writes (`core.etcd.fence`). The EtcdCluster has "opened" once it has the data and its
+fence is disarmed.
+
+In stage Check, the binding only inspects the control plane. In stage Standby, it starts an agent pod on every node.
+Each agent decides by itself when to switch its API server to the EtcdCluster (`agent.apiserver.standby`), so the
+operator only starts and observes the agents.
+
+An agent of the current cutover is never replaced before an API server has switched. The source may already be fenced
+although the EtcdCluster's status does not show that yet, and Kubernetes could then not start the replacement.
 """
 
 from collections.abc import Mapping
@@ -28,9 +35,10 @@ from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
 
-#: Delay before a failed agent is replaced after the target has opened. Its API server serves stale data meanwhile.
+#: Delay before a failed agent is replaced once the EtcdCluster accepts writes. The node's API server serves stale data
+#: meanwhile.
 _RETRY_DELAY = timedelta(seconds=30)
-#: An API server that is stopping or has not loaded its RBAC rules yet causes these.
+#: Problems that are expected briefly, while an API server stops or has not loaded its RBAC rules yet.
 _INTERRUPTIONS = (Reason.API_SERVER_UNREACHABLE, Reason.KUBECONFIG_FORBIDDEN)
 _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
 
@@ -42,9 +50,9 @@ class MigrationPlan:
     Attributes:
         problem: Makes ReadyForCutover False.
         waiting_for: Makes ReadyForCutover Unknown if there is no problem.
-        is_unresponsive: An agent, the API server or the previous etcd should have responded, and did not.
+        is_unresponsive: An agent, the API server or the source etcd should have responded, and did not.
         nodes: The state of each node by name.
-        has_switched: At least one API server uses the EtcdCluster, which proves that it has opened.
+        has_switched: At least one API server uses the EtcdCluster, which proves that the EtcdCluster has opened.
     """
 
     steps: tuple[AgentStep, ...] = ()
@@ -86,9 +94,9 @@ def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, i
 
 
 def plan_withdrawal(observed: Observation) -> tuple[AgentStep, ...] | None:
-    """Return the steps that delete the binding's waiting agents, or None if that must wait.
+    """Return the steps that delete the binding's waiting agents, or None if the deletion must wait.
 
-    After the target has opened, they stay. A node that is down switches only if its agent is still there.
+    The agents are kept after the EtcdCluster has opened, because a node that is down needs its agent to switch later.
     """
     if FINALIZER not in observed.binding.metadata.finalizers:  # It is set before the first agent starts.
         return ()
@@ -111,7 +119,10 @@ def plan_withdrawal(observed: Observation) -> tuple[AgentStep, ...] | None:
 
 
 def is_fenced(observed: Observation) -> bool:
-    """Return whether the EtcdCluster is fenced or restoring. The source is fenced only during that time, or later."""
+    """Return whether the EtcdCluster is fenced or restoring, which means that the source may be fenced too.
+
+    A migration never fences the source before it has fenced the EtcdCluster.
+    """
     if observed.cluster is None:
         return False
     status = observed.cluster.status
@@ -120,7 +131,7 @@ def is_fenced(observed: Observation) -> bool:
 
 
 def has_opened(observed: Observation) -> bool:
-    """Return whether the EtcdCluster may be serving the copy."""
+    """Return whether the EtcdCluster may have the source's data and accept writes."""
     if _has_any_switched(observed):
         return True
     restore = observed.cluster.status.restore if observed.cluster else None
@@ -251,8 +262,8 @@ def _plan_node_before_opening(
     if agent is None:
         if is_fenced(observed):
             message = (
-                f"Node {node.name} has no agent, and the fenced cluster cannot start one. Finish adding or repairing"
-                " control plane nodes, then repeat the cutover."
+                f"Node {node.name} has no agent to switch its API server, and none can be started during the cutover."
+                " Finish adding or repairing control plane nodes, then repeat the cutover."
             )
             return _NodePlan("Failed", problem=Problem(reason=Reason.AGENT_MISSING, message=message))
         problem = _check_ready(node)
@@ -274,23 +285,23 @@ def _plan_node_before_opening(
 
 
 def _is_confirming(observed: Observation) -> bool:
-    """Return whether the migration has asked for the last confirmation before it opens the target."""
+    """Return whether the migration waits for the agents to confirm that they see the source's fence."""
     migration = observed.binding.spec.migration
     return migration is not None and migration.probe != 0 and not has_opened(observed)
 
 
 def _plan_unconfirmed_fence(node: ControlPlaneNode, *, is_overdue: bool) -> _NodePlan:
     message = (
-        f"The agent on node {node.name} cannot see the fence on the previous etcd, so its API server would not switch."
-        " A load balancer may have stopped forwarding to the fenced members. Let the node reach the members' advertised"
-        " client URLs, then repeat the cutover."
+        f"The agent on node {node.name} cannot confirm that writes to the source etcd are blocked, so its API server"
+        " would not switch. A load balancer may have stopped forwarding to the source's members. Let the node reach"
+        " the members' advertised client URLs, then repeat the cutover."
     )
     problem = Problem(reason=Reason.FENCE_UNCONFIRMED, message=message)
     return _NodePlan("Waiting", problem=problem if is_overdue else None, waiting_for=problem, is_unresponsive=True)
 
 
 def _plan_node_after_opening(observed: Observation, node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
-    """Plan a node after an API server has switched. The cluster accepts writes again, so agents can be replaced."""
+    """Plan a node after an API server has switched. Kubernetes accepts writes again, so agents can be replaced."""
     if _has_switched(observed, node):
         return _NodePlan("Switched")
     agent = _find_current_agent(observed, node, start.task)
@@ -301,7 +312,8 @@ def _plan_node_after_opening(observed: Observation, node: ControlPlaneNode, star
         plan = _plan_finished(node, agent)
         is_retry_due = observed.at - kubeadm.finished_at(agent) >= _RETRY_DELAY
         return replace(plan, step=delete) if plan.problem and is_retry_due else plan
-    # A kubelet that uses its own API server has not seen any change since the fence, and its Node is not ready.
+    # Replace an outdated agent only on a ready Node. A kubelet that uses its node's own API server still reads the
+    # fenced source, so it would not see the replacement. Its Node is not ready.
     if node.ready and node.heartbeat is not None and kubeadm.task_digest(agent) != start.task.digest(start.files):
         return replace(_plan_running(node), step=delete)
     if node.heartbeat is not None:
@@ -313,7 +325,10 @@ def _plan_node_after_opening(observed: Observation, node: ControlPlaneNode, star
 
 
 def _plan_start(node: ControlPlaneNode, start: StartAgent) -> _NodePlan:
-    """Start the agent after the previous one is gone. An agent without a fence may still have to roll back."""
+    """Start the agent after the node's previous agent is gone.
+
+    An unfinished agent that does not belong to a migration is not deleted, because it may have to roll back its change.
+    """
     agent = node.agent
     step: AgentStep | None = None
     if agent is None:

@@ -77,7 +77,10 @@ def _is_within_grace_period(observed: Observation) -> bool:
 
 
 def _check_namespace_allowed(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    """Give the same answer for a missing cluster as for one that does not allow the namespace."""
+    """Require that an EtcdCluster in another namespace allows this binding.
+
+    A missing cluster gives the same message, so that a tenant cannot find out which clusters exist.
+    """
     if observed.cluster is not None or not client_config.is_cross_namespace(observed):
         return None
     return Problem(
@@ -118,8 +121,8 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
         has_precedence = other.has_claim or other.age < binding.age
         if competes and has_precedence and _prefixes_overlap(other.prefix, binding.prefix):
             remedy = (
-                "Recreate this binding with a spec.prefix that does not overlap. Otherwise, it takes over that data"
-                " when the other binding is deleted."
+                "Recreate this binding with a spec.prefix that does not overlap. Otherwise, this binding takes over the"
+                " data under that prefix when the other binding is deleted."
             )
             if observed.binding.spec.migration:
                 remedy = "Migrate to an EtcdCluster that nothing else uses."
@@ -142,12 +145,13 @@ def _check_unreadable_bindings(observed: Observation, desired: EtcdClientConfig 
     return Problem(
         reason=Reason.BINDINGS_UNREADABLE,
         message=f"Cannot check for conflicts, because the ApiServerBindings in {where} are too large or the operator"
-        " cannot list them. Shrink or delete the binding with an InputTooLarge event, or grant the operator access.",
+        " cannot list them. If a binding there has an InputTooLarge event, shrink or delete it. Otherwise, reduce the"
+        " number or size of the bindings there, or grant the operator permission to list them.",
     )
 
 
 def _describe_prefix_use(binding: BindingSummary, other: BindingSummary) -> str:
-    """Name the other binding only to its own namespace and to the namespace of the EtcdCluster."""
+    """Describe the conflict. Only a binding in the other binding's or the EtcdCluster's namespace learns the name."""
     if binding.namespace not in (other.namespace, binding.cluster[0]):
         return "An ApiServerBinding in another namespace already uses an overlapping prefix"
     return f"ApiServerBinding {other.name} in namespace {other.namespace} already uses the prefix {other.prefix}"
@@ -348,8 +352,8 @@ def contention_problem(observed: Observation, contender: str) -> Problem:
     return Problem(
         reason=Reason.REPEATED_DRIFT,
         message=f"Drift correction is paused, because {contender} keeps changing the etcd arguments of"
-        f" {target_name(observed.binding)}. Configure it to ignore the container's command and args, or to set the"
-        " values in status.arguments.",
+        f" {target_name(observed.binding)}. Configure that writer to ignore the container's command and args, or to"
+        " use the values from this binding's status.arguments.",
     )
 
 
@@ -374,7 +378,8 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
     _check_volume_conflict,
-    # Another tenant can cause these, so they must not replace a reason that `_check_current_etcd_known` relies on.
+    # These come last, because another tenant can cause them. They must not replace the condition reason
+    # CurrentEtcdUnknown, which `_check_current_etcd_known` reads back.
     _check_unreadable_bindings,
     _check_cluster_hibernated,
 )

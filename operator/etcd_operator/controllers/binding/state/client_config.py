@@ -37,7 +37,8 @@ CONFIG_DIGEST_ANNOTATION = f"{GROUP}/etcd-config-digest"
 #: refer to files in that Secret. Absent if there was no earlier binding.
 PREVIOUS_CONFIG_ANNOTATION = f"{GROUP}/previous-etcd-config"
 
-#: A confined API server sets this flag to 0. Only root may compact, so etcd's automatic compaction takes over.
+#: With access control, the API server sets this flag to 0. Only etcd's root user may compact, so etcd's automatic
+#: compaction takes over.
 COMPACTION_FLAG = "etcd-compaction-interval"
 
 _FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
@@ -51,7 +52,8 @@ class EtcdClientConfig:
         flags: Values by flag name, without the leading dashes. None removes the flag.
         secret: Secret with ca.crt, tls.crt, and tls.key. None without TLS, or if the files are on the node.
         ca_digest: Digest of ca.crt, or "" without TLS.
-        client_of: EtcdCluster name for the pod label that its NetworkPolicies allow. None outside its namespace.
+        client_of: Value of the pod label that the EtcdCluster's NetworkPolicies admit. None if the API server does not
+            run in the EtcdCluster's namespace.
     """
 
     servers: tuple[str, ...]
@@ -113,7 +115,8 @@ def is_cross_namespace(observed: Observation) -> bool:
 def desired_servers(observed: Observation) -> tuple[str, ...]:
     """Return the URLs for --etcd-servers, or none until the EtcdCluster has published them.
 
-    Waiting agents keep theirs unless there is a new one. The cluster's status lacks addresses during a restore.
+    While node agents wait for a migration, the published URLs are kept unless a new URL appears. The migration restores
+    the EtcdCluster, whose status lacks some addresses during that time.
     """
     servers, published = _servers(observed), published_servers(observed)
     return published if observed.is_standby and set(servers) <= set(published) else servers
@@ -227,8 +230,8 @@ def track_flags(
 ) -> tuple[dict[str, str | None], str]:
     """Return the flags to set, and the new value of the annotation with the original flags.
 
-    Access control changes which flags a binding manages. A flag that it no longer manages gets its original value back.
-    An unreadable annotation is preserved.
+    A binding manages the compaction flag only while the EtcdCluster has access control. Afterwards, that flag gets its
+    original value back. An unreadable annotation is preserved.
     """
     try:
         original = {} if recorded is None else parse_original_flags(recorded)
@@ -358,7 +361,10 @@ def _template_changes(
 
 
 def _with_element(manifest: Manifest, field: str, desired: Manifest | None) -> Manifest:
-    """Set our volume or mount in a list field, or remove it if `desired` is None. A match keeps its server defaults."""
+    """Set our volume or mount in a list field, or remove it if `desired` is None.
+
+    An element that already matches is left unchanged, so that it keeps the defaults that Kubernetes has added.
+    """
     items = list(manifest.get(field) or ())
     position = next((index for index, item in enumerate(items) if item["name"] == VOLUME), len(items))
     if desired is not None and position < len(items) and is_satisfied({"it": desired}, {"it": items[position]}):

@@ -70,7 +70,7 @@ class ControlPlaneNode:
         ready: Whether the Node is Ready.
         api_server: The kube-apiserver mirror pod, if any.
         agent: The pod that is editing or last edited the kube-apiserver manifest, if any.
-        heartbeat: What the agent has logged in the last seconds. It is read only in the Standby stage of a migration.
+        heartbeat: The status that the agent logged in the last few seconds. Read only while it waits for a migration.
     """
 
     name: str
@@ -138,7 +138,7 @@ class Observation:
     secret_copy: Secret | None = None
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
-    #: The namespaces that the EtcdCluster allows and whose bindings are missing from `other_bindings`.
+    #: The namespaces that the EtcdCluster allows, but whose bindings could not be read into `other_bindings`.
     unreadable_namespaces: frozenset[str] = frozenset()
     #: The Deployment or StatefulSet. None if it does not exist or the target is not a workload.
     workload: Workload | None
@@ -164,7 +164,7 @@ class Observation:
 
     @property
     def is_standby(self) -> bool:
-        """Whether a migration needs waiting agents on the nodes."""
+        """Whether a migration has asked for an agent on every node that waits to switch the API server."""
         migration = self.binding.spec.migration
         return migration is not None and migration.stage == "Standby"
 

@@ -12,7 +12,10 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
 class CacheTrust:
-    """The reconciler reports each stage of a reconcile, in the order of the `on_` methods."""
+    """Remembers whether the next reconcile of a cluster must read from the API server instead of the watch cache.
+
+    The reconciler calls the `on_` methods at each stage of a reconcile, in the order in which they are defined.
+    """
 
     def __init__(self) -> None:
         self._needs_live_read = False
@@ -37,7 +40,7 @@ class CacheTrust:
         return bool(plan.steps) and plan.steps == self._last_steps
 
     def on_objects_read(self, generation: int | None) -> None:
-        """A change of the spec ends the normal path of a creation."""
+        """End `is_creating` if the spec has changed, so that later writes are confirmed with a live read."""
         if generation != self._creating_generation:
             self._creating_generation = None
 
@@ -45,14 +48,17 @@ class CacheTrust:
         self._needs_live_read = has_unwatched_objects
 
     def on_steps_started(self, state: ClusterState, plan: Plan) -> None:
-        """Assume a failure until the outcome is reported. The cache may then lack a write that took effect."""
+        """Require a live read until the outcome is known. The cache may lack a write that only seemed to fail."""
         is_creating = starts_creation(state, plan) or (self.is_creating and continues_creation(state, plan))
         self._next_creating_generation = state.observed.cluster.metadata.generation if is_creating else None
         self._creating_generation = None
         self._needs_live_read = True
 
     def on_steps_conflicted(self, plan: Plan, *, is_cached: bool) -> None:
-        """Kubernetes also writes to new claims and StatefulSets. If no event changes the plan, it gets confirmed."""
+        """Treat a conflict as expected, because Kubernetes' controllers also write to new claims and StatefulSets.
+
+        A plan from the cache is made again from the cache. If it has the same steps, `is_repeated` forces a live read.
+        """
         self._creating_generation = self._next_creating_generation
         if is_cached:
             self._needs_live_read = False
@@ -65,7 +71,7 @@ class CacheTrust:
         self._needs_live_read = not self.is_creating and needs_confirmation(state, plan, is_creating=False)
 
     def on_status_built(self, status: EtcdClusterStatus) -> None:
-        """A creation ends when the cluster is ready or has a problem."""
+        """End `is_creating` when the cluster is ready or has a problem."""
         if status.phase == "Ready" or not is_creation_status(status):
             self._creating_generation = None
 

@@ -1,14 +1,15 @@
 """Decides which writes may be based on the watch cache alone.
 
 By default, the reconciler confirms a write: it reads the objects from the API server and plans again. That costs ten
-requests, and creating a cluster takes about 15 plans. A new cluster is therefore exempt while it follows the normal
-path, from the confirmed creation of its ConfigMap until it is ready. The exempt steps are safe on old input:
+requests, and creating a cluster takes about 15 plans. A new cluster is therefore exempt from confirmation, from the
+confirmed creation of its ConfigMap until it is ready. The exemption holds only on the normal path, which means that the
+cluster needs only the expected rules and has no problem. The exempt steps are safe even if the cache is stale:
 
 - They delete nothing and send no request to etcd.
 - A create fails if the name is taken, and an apply fails if the object has changed. An annotation requires the UID.
 - Their other input is the operator's own earlier writes, which the cache always has, and the members' responses.
 
-The record of the bootstrap is not exempt.
+The step that records the cluster ID at the end of the bootstrap is always confirmed.
 """
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus

@@ -1,8 +1,11 @@
-"""Collects the rollout state of all EtcdClusters for `state.fleet`.
+"""Tracks which EtcdClusters are restarting their pods after an operator upgrade, and which are waiting to.
 
-Only the leader writes statuses, so its own reconciles keep the entries current. A new process lists the EtcdClusters
-once, when the first of them waits for its turn, to find those that it has not reconciled yet. The list comes from the
-watch cache.
+This restart is called a rollout. Only a limited number of clusters may roll out at once. `state.fleet` decides from the
+entries collected here whether a cluster may start, and returns the decision as a `Turn`.
+
+Only the operator replica that holds the leader lease writes statuses, so its own reconciles keep the entries current.
+A new process has no entries for clusters that it has not reconciled yet. It therefore lists the EtcdClusters from the
+watch cache when the first cluster waits to start its rollout.
 """
 
 from dataclasses import replace
@@ -38,7 +41,8 @@ LIST_INTERVAL = timedelta(seconds=30)
 class Fleet:
     """The rollout state of all clusters of this shard.
 
-    Call `turn` and `record` without an await between them, so that two reconciles cannot take the same free place.
+    Call `turn` and `record` without an await between them. Otherwise, two reconciles could both start a rollout when
+    the limit allows only one more.
     """
 
     def __init__(self, context: Context) -> None:
@@ -53,7 +57,10 @@ class Fleet:
         self._list_problem = ""
 
     async def load(self, cluster: EtcdCluster) -> None:
-        """List the EtcdClusters if `cluster` waits for its turn and some may be unknown. `turn` reports a failure."""
+        """List the EtcdClusters if `cluster` waits to start its rollout and the entries may be incomplete or stale.
+
+        If the list fails, `turn` reports the failure in its message.
+        """
         if self._settings.rollout_mode == "Manual" or rollout_reason(cluster.status) != Reason.ROLLOUT_PENDING:
             return
         # A listed cluster that counts toward the limit may have been deleted before its first reconcile.
@@ -92,7 +99,10 @@ class Fleet:
         return decide_turn(fleet, name, limit=self._settings.rollout_max_concurrent, now=now)
 
     def needs_evaluation(self, namespace: str, name: str, previous: Turn) -> bool:
-        """Keep a waiting cluster's place in the order, and return whether its turn may differ from `previous`."""
+        """Return whether `turn` may now give a waiting cluster a different result than `previous`.
+
+        This also marks the cluster as recently seen, so that it keeps its place among the waiting clusters.
+        """
         entry = self._reconciled.get((namespace, name))
         if entry is None or entry.reason != Reason.ROLLOUT_PENDING:
             return False
@@ -145,7 +155,10 @@ def _name_of(cluster: EtcdCluster) -> ClusterName:
 
 
 def _entry_before_reconcile(live: KubeObject, now: datetime) -> FleetEntry:
-    """Keep a cluster's place in the order, because its status may be from before the upgrade."""
+    """Return the entry of a cluster that this process has not reconciled yet.
+
+    The status may predate the operator upgrade, so the cluster counts as waiting unless its rollout has started.
+    """
     try:
         status = EtcdClusterStatus.model_validate(live.status)
     except ValidationError:

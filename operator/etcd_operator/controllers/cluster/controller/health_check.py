@@ -1,8 +1,9 @@
 """Detects changes in etcd without reading the cluster's objects or running its rules.
 
 One member's response shows the leader, the member list, the alarms and the database size, and its linearizable read
-proves a quorum. It says nothing about the other members, so they take turns. A member that hangs or loses its quorum
-also fails its readiness probe, and the watch of its pod reports that without a health check.
+proves a quorum. The response says nothing about the other members' health, so checks that query only one member
+rotate through the members. A member that hangs or loses its quorum also fails its readiness probe, and the watch of its
+pod reports that without a health check.
 """
 
 from collections.abc import Mapping
@@ -16,7 +17,7 @@ SIZE_STEP_FRACTION = 0.01
 
 
 class HealthCheck:
-    """The endpoints of a cluster's running members, and a digest of their responses in the last evaluation."""
+    """The endpoints of a cluster's running members, and a digest of their responses in the last full reconcile."""
 
     __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_thresholds", "_turn")
 
@@ -34,7 +35,7 @@ class HealthCheck:
         return bool(self._endpoints)
 
     def next_endpoints(self, *, all_members: bool) -> Mapping[str, Endpoint]:
-        """Return the endpoints to query: all of them, or the one whose turn it is."""
+        """Return the endpoints to query: all of them, or the next one in round-robin order."""
         if all_members or not self._endpoints:
             return self._endpoints
         name = sorted(self._endpoints)[self._turn % len(self._endpoints)]

@@ -3,9 +3,9 @@
 An *evaluation* reads the objects, queries all members and runs all rules. A *health check* between two evaluations only
 compares members' responses with the last ones.
 
-Many rules wait for a timeout, or for something that no watch reports, such as a node or a ResourceQuota. The delay is
-therefore a fraction of the time for which the cluster has made no progress. Healing and certificates cannot be late,
-so they have deadlines.
+Many rules wait for a timeout, or for something that no watch reports, such as a node or a ResourceQuota. The operator
+therefore polls, and the delay grows with the time for which the cluster has made no progress. Healing and certificate
+renewal must not be late, so the delay never extends past their next deadline.
 """
 
 import zlib
@@ -117,7 +117,8 @@ def progress_marker(cluster: EtcdCluster, names: Names, objects: Objects) -> int
 def process_marker(objects: Objects) -> int:
     """Return a value that changes when earlier responses of the members can no longer be reused.
 
-    It ignores readiness. A hung member's pod turns unready while the operator waits for its response.
+    The value ignores pod readiness. A hung member's pod turns unready while the operator waits for its response, and
+    that must not cause a second wait.
     """
     processes = {(pod.uid, pod.ip, pod.is_terminating, pod.container("etcd").running) for pod in objects.pods.values()}
     inputs = (*objects.config_maps.values(), *objects.secrets.values(), *objects.claims.values())
@@ -161,7 +162,7 @@ def _min_delay(state: ClusterState, plan: Plan) -> float:
     running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
     is_starting = any(not member.healthy for member in running) or not state.desired.bootstrapped
     is_joining = bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
-    # No event reports that the members have hashed a migration's copy, and the downtime lasts until then.
+    # A migration blocks writes until the members have hashed the restored keys, and no watch event reports that.
     restored = state.desired.restored
     is_verifying = restored is not None and restored.phase == "Starting" and bool(restored.migration_fences)
     return STARTUP_POLL_SECONDS if running and (is_starting or is_joining or is_verifying) else WAITING_POLL_SECONDS

@@ -76,7 +76,7 @@ log = structlog.get_logger(__name__)
 
 #: Delay between the cleanup steps of a terminating cluster.
 FINALIZE_POLL_SECONDS = 1.0
-#: A plan with steps is made again if the members' responses are older, for example because reads were throttled.
+#: If the members' responses are older than this, as after throttled reads, a plan with steps is made again.
 MAX_RESPONSE_AGE_SECONDS = 2.0
 
 WriteError = NameConflictError | PKIError | KubeError | EtcdError
@@ -84,7 +84,7 @@ WriteError = NameConflictError | PKIError | KubeError | EtcdError
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PendingEvaluation:
-    """What the polls need until the next evaluation, which is due at a monotonic time."""
+    """When the next full evaluation is due (in monotonic seconds), and the health check that runs until then."""
 
     due_at: float
     schedule: PollSchedule
@@ -99,7 +99,7 @@ class ClusterMemory(Memory):
     cache_trust: CacheTrust = field(default_factory=CacheTrust)
     #: None if the last evaluation did not finish.
     pending: PendingEvaluation | None = None
-    #: When a step, an object or a condition last changed the cluster.
+    #: When the cluster last made progress: a step was executed, or an object or a condition changed.
     idle_since: float = 0.0
     progress_marker: int | None = None
     process_marker: int | None = None
@@ -135,7 +135,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     kind = "EtcdCluster"
     memory_type = ClusterMemory
-    # UpToDate stays, because a failed rollout must keep stopping the rollout of other clusters.
+    # UpToDate is omitted so that it never becomes Unknown. A failed rollout must keep blocking other clusters.
     live_conditions = ("Ready", "Available", "Progressing", "Degraded")
     unknown_phase = "Unknown"
 
@@ -185,7 +185,11 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         )
 
     def dependents(self, key: Key) -> Iterable[Key]:
-        """The end of a rollout changes that cluster's status. The event also queues the clusters that are next."""
+        """Return the clusters to reconcile when `key` changes.
+
+        A change of an EtcdCluster may be the end of its restart for an operator upgrade. It therefore queues the
+        waiting clusters that may now start theirs.
+        """
         if key.kind == "ApiServerBinding":
             return super().dependents(_any_binding(key.namespace))
         if key.kind != self.kind:
@@ -234,7 +238,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.idle_since = self._clock.monotonic()
         if (processes := process_marker(live.objects)) != memory.process_marker:
             memory.process_marker = processes
-            recent = None  # They may come from pods that no longer exist.
+            recent = None  # The responses may come from pods that no longer exist.
         return await self._evaluate(memory, live, recent, refresh=refresh)
 
     async def _accept_cached(self, cached: Evaluation) -> Evaluation | None:
@@ -252,7 +256,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return replace(cached, status=status) if may_report or not _is_status_outdated(cached.live, status) else None
 
     async def _would_mount_existing_claim(self, cached: Evaluation) -> bool:
-        """Whether the plan creates the StatefulSet while a claim, which the cache may not have, has a member's name."""
+        """Whether the plan creates the StatefulSet although a member's claim exists. The cache may lack that claim."""
         created_kinds = [step.manifest["kind"] for step in cached.plan.steps if isinstance(step, Apply) and step.absent]
         return "StatefulSet" in created_kinds and await self._observer.has_member_claims(cached.live)
 
@@ -323,7 +327,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 memory.namespace_terminating = True
                 return Result()
             if current.is_cached:
-                # Old objects may have caused the error. The next attempt follows a live read and is reported.
+                # A stale cache may have caused the error. Retry after a live read, and report only that failure.
                 log.info("cluster.cached_plan_failed", error=str(error))
                 return _continue_now(current)
             if not self._record_attempt(current, executor, started_at):
@@ -342,7 +346,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     def _record_completed(self, current: Evaluation, completed: Plan) -> None:
         current.memory.etcd_requests.record_success(completed.steps)
-        # Cached plans are the routine steps of a new cluster, some of which follow its publication.
+        # Plans from the cache are the routine steps of a new cluster. They need no events even if clients have access.
         published = current.state.published and not current.is_cached
         self._emit_events(current.live.raw, events_for_steps(completed, published=published))
 

@@ -1,4 +1,4 @@
-"""Asks the API server whether it would admit a write. Nothing is stored."""
+"""Asks the API server with dry runs whether it would admit a write. No object is changed."""
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden
@@ -29,17 +29,18 @@ async def check_deletion(kube: Kube, check: CheckDeletion) -> None:
 async def check_replacement(kube: Kube, check: CheckReplacement) -> None:
     """Raise KubeError unless the new object would be admitted after the deletion of the old one."""
     if check.new["kind"] == PVCS.kind:
-        # The operator has no permission to create PVCs, which a dry run also requires.
+        # A dry run would need the permission to create PVCs, which the operator lacks. Check only the quotas.
         await _check_quotas(kube, check, {})
         return
     try:
         await kube.create(check.new, dry_run=True)
     except Conflict as error:
-        # The API server notices that the name is taken only after admission has passed.
+        # "Already exists" means success: the API server checks the name only after admission has passed.
         if not error.already_exists:
             raise
     except Forbidden as error:
-        # ResourceQuota is the last admission plugin, so all others have passed. It names only the first full quota.
+        # ResourceQuota is the last admission plugin, so a quota error means that all others have passed. The error
+        # still counts the old object and names only the first full quota, so all quotas are checked again here.
         reported = requested_above_quota(error.message)
         if not reported:
             raise

@@ -61,7 +61,8 @@ log = structlog.get_logger(__name__)
 #: Retry delays after a write to another namespace fails with a transient or a persistent error.
 TRANSIENT_RETRY_DELAY, REJECTED_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=1)
 
-#: The objects that the API server mutated on apply. Maps (kind, name) to (desired hash, resulting state).
+#: The objects that admission changed when they were applied. Maps (kind, name) to (hash of the desired manifest,
+#: version of the resulting object). The planner uses it to avoid applying such an object again and again.
 AcceptedMutations = dict[tuple[str, str], tuple[str, str]]
 
 
@@ -213,7 +214,7 @@ async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
 
 
 async def _apply(executor: Executor, manifest: Manifest, *, absent: bool) -> Manifest:
-    """Apply the manifest. If the object may be `absent`, do not change an unowned object that has its name.
+    """Apply the manifest. If `absent` is true, refuse to overwrite an unowned object that has the same name.
 
     Raises:
         Conflict: The step was planned from the watch cache, and the object is not as it was cached.

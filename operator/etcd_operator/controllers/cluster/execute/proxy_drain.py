@@ -1,8 +1,8 @@
-"""Drains a member at the proxies, from just before it stops until it is gone, and during its defragmentation.
+"""Makes the proxies stop sending new connections to a member (drain it) while it stops or is defragmented.
 
 Draining is best effort. Without it, a new connection can reach a stopping member or an unused address, and then fails
 or is delayed by a second (observed in experiments). The operator sets the member's health in HAProxy to NOLB (no new
-connections). The next successful health check resets that within a second, so the operator keeps repeating the
+connections). The next successful health check resets that state within a second, so the operator keeps repeating the
 command. If the operator crashes, the drain therefore ends automatically.
 """
 
@@ -31,14 +31,16 @@ log = structlog.get_logger(__name__)
 PROXY_TIMEOUT_SECONDS = 1.0
 #: How often and for how long the drain is renewed. At shutdown, etcd waits 7 seconds for long-running requests.
 DRAIN_INTERVAL_SECONDS, MAX_DRAIN_SECONDS = 0.2, 20.0
-#: The user chooses the proxy image. HAProxy 3.0 reports about 20 rows and 200 columns, in 10 KiB.
+#: Limits for the statistics page, which is not trusted because the user chooses the proxy image. HAProxy 3.0 reports
+#: about 20 rows and 200 columns, in 10 KiB.
 MAX_STATISTICS_BYTES = 64 * 1024
 MAX_STATISTICS_ROWS = 64
 MAX_STATISTICS_COLUMNS = 512
-#: Twice the maximum of spec.proxy.replicas, for a rollout. Anyone in the namespace can give a pod the proxies' labels.
+#: Limits how many pods are contacted, because anyone in the namespace can give a pod the proxies' labels. The value is
+#: twice the maximum of spec.proxy.replicas, to allow for a rollout.
 MAX_PROXIES = 18
 
-#: The active drains, by member address. The event loop keeps only weak references to its tasks.
+#: The active drains, by member address. This keeps the tasks alive, since the event loop has only weak references.
 _drain_tasks: dict[str, asyncio.Task[None]] = {}
 
 
@@ -76,8 +78,9 @@ class Proxies:
     async def disconnected(self, member: Endpoint | None) -> AsyncIterator[None]:
         """Drain the member for the duration of the block, and close its open connections.
 
-        A member that stops closes them itself. On one that blocks, they would stall until two health checks have
-        timed out. Requests in flight fail, and their clients reconnect to other members.
+        A member that stops closes its connections itself. A member that is being defragmented does not, so its
+        connections would stall until two health checks have timed out. Requests in flight fail, and their clients
+        reconnect to other members.
         """
         await replace(self, actions=("hnolb", "shutdown")).drain(member)
         try:

@@ -1,7 +1,7 @@
 """Reads etcd's users and roles for the clusters that use access control.
 
-etcd sends every such read through Raft. An evaluation therefore asks only for the revision of the users and roles, and
-reads them again if it has changed.
+etcd sends every such read through Raft. Each observation therefore asks only for the auth revision, and reads the
+users and roles again only if that revision has changed.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,8 @@
-"""Reads ApiServerBindings to find the API servers that run, need a user, or use an old CA or a removed member."""
+"""Reads the ApiServerBindings of a cluster.
+
+The results show which API servers are running, need an etcd user, do not trust the current CAs yet, or still use the
+URL of a removed member.
+"""
 
 import re
 from collections.abc import Sequence
@@ -50,7 +54,11 @@ async def find_outdated_bindings(
 async def list_allowed_bindings(
     cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
 ) -> tuple[ObservedBinding, ...] | None:
-    """Return the readable bindings in the order of their precedence for a prefix, or None if the request failed."""
+    """Return the readable bindings, or None if the request failed.
+
+    If two bindings request overlapping key prefixes, the earlier one in the result wins. Bindings that have published
+    their API server's arguments come first, and each group is sorted oldest first.
+    """
     try:
         listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
     except KubeError as error:
@@ -94,7 +102,11 @@ async def find_active_bindings(
 
 
 def _is_active(binding: KubeObject) -> bool:
-    """Only a workload that is scaled to zero is known to be stopped. The API servers of other targets may be unseen."""
+    """Whether the binding's API servers may be running.
+
+    Only a workload that is scaled to zero is known to be stopped. With a manual or kubeadm target, API servers can run
+    that the operator does not see.
+    """
     status, target = binding.status, binding.spec.get("target") or {}
     is_workload = "manual" not in target and "kubeadm" not in target
     is_stopped = is_workload and status.get("readyInstances") == "0/0" and not status.get("instances")

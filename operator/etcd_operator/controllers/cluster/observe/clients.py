@@ -85,7 +85,8 @@ class ClientObserver:
     ) -> tuple[dict[NamespacedName, KubeObject], str]:
         """Return the cluster's Secret copies, and the error message if a list failed (otherwise "").
 
-        A copy may have only its metadata. Any tenant can give its Secrets the labels, so their data is never listed.
+        A returned copy may lack its data. Any tenant can put the copies' labels on its own Secrets, so a list request
+        asks only for metadata.
         """
         copies: dict[NamespacedName, KubeObject] = {}
         list_error = ""
@@ -150,7 +151,10 @@ class ClientObserver:
     async def _find_name_conflicts(
         self, cluster: EtcdCluster, names: Names, secrets: Mapping[str, Secret], *, refresh: bool
     ) -> frozenset[str]:
-        """Return the client Secret names that unowned Secrets use. Checks only Secrets that are due and missing."""
+        """Return the names of client Secrets that are taken by Secrets that this EtcdCluster does not own.
+
+        Nothing is checked until the default client Secret exists, because the other client Secrets are created later.
+        """
         if names.client_access not in secrets:
             return frozenset()
         missing = [name for item in cluster.spec.clients if (name := names.client_secret(item.name)) not in secrets]

@@ -16,8 +16,8 @@ from etcd_operator.controllers.cluster.state.observation import Objects, Objects
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.kube.warning_events import WarningEvent
 
-#: Bounds of the time between two reads for one object. Within them, it is as long as the object has been waiting.
-#: Most pods start within the lower bound, and then cause no request.
+#: Bounds of the interval between two reads for one object. Within these bounds, the interval equals the time for which
+#: the object has been waiting. Most pods start before the first read is due, and so cause no request.
 MIN_READ_INTERVAL_SECONDS, MAX_READ_INTERVAL_SECONDS = 5.0, 30.0
 #: Each object costs one request, and anyone in the namespace can give a pod the cluster's label.
 MAX_AFFECTED_OBJECTS = 32

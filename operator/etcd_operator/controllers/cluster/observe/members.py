@@ -23,8 +23,8 @@ from etcd_operator.runtime.controller import Context
 #: Timeouts for one request, and for querying all members including retries. Together with the shortest health check
 #: interval, they must detect a hung member within ten seconds.
 MEMBER_REQUEST_TIMEOUT_SECONDS, MEMBER_QUERY_BUDGET_SECONDS = 1.5, 3.5
-#: How long responsive members can have no leader before quorum counts as lost. An election after a leader failure
-#: takes one to two election timeouts, which default to one second.
+#: How long responsive members can have no leader before quorum counts as lost. An election after a leader failure takes
+#: one to two election timeouts, which default to one second.
 ELECTION_GRACE_SECONDS = 2.2
 
 
@@ -103,6 +103,7 @@ class MemberObserver:
         key = (live.names.namespace, live.names.name)
         reports = {name: item.status for name, item in answers.items() if item.status and not item.status.is_learner}
         alarms = {alarm for item in reports.values() for alarm in item.alarms if alarm.kind is AlarmKind.CORRUPT}
+        # A migration raises a CORRUPT alarm only to block writes (see `core.etcd.fence`).
         alarms = {alarm for alarm in alarms if not is_fence(alarm)}
         inputs = (frozenset(alarms), frozenset(item.member_id for item in reports.values()))
         cached = self._comparisons.get(key)

@@ -1,4 +1,7 @@
-"""Looks up many names with few requests, for a cluster that has no objects yet."""
+"""Reduces the requests with which a new cluster checks that the names of its objects are free.
+
+One metadata list per kind shows which objects exist, so the names that do not exist need no request of their own.
+"""
 
 import asyncio
 from collections.abc import Mapping
@@ -14,7 +17,7 @@ MAX_INDEXED_OBJECTS = 100
 
 
 class NamespaceIndex:
-    """Live reads in one namespace, which send no request if a list of metadata has just shown that nothing matches."""
+    """Reads from the API server in one namespace. It skips a request if the metadata lists show no matching object."""
 
     def __init__(self, kube: Kube, metadata: Mapping[Resource, Mapping[str, KubeObject]]) -> None:
         self._kube = kube

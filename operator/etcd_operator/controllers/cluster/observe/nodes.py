@@ -66,7 +66,10 @@ class PlacementObserver:
         }
 
     async def list_nodes(self) -> tuple[Node, ...] | None:
-        """Return the nodes sorted by name, or None if unknown. One node beyond the limit shows that there are more."""
+        """Return the nodes sorted by name, or None if unknown.
+
+        The result has at most `MAX_CERTIFICATE_NODES` + 1 nodes. At that length, it may be incomplete.
+        """
         if not self._may_read():
             return None
         read = partial(self._kube.list, NODES, None, limit=MAX_CERTIFICATE_NODES + 1)
@@ -167,7 +170,10 @@ class PlacementObserver:
 
 
 def _unhealthy_members(names: Names, objects: Objects) -> list[str]:
-    """Return the members whose pod is missing, terminating or not ready, or whose volume was abandoned."""
+    """Return the members whose pod is missing, terminating or not ready, or whose claim is marked as abandoned.
+
+    `plan.healing.replacement` sets that mark when it gives up on a member whose node is unavailable.
+    """
     members = {*names.members(objects.replicas(names) or 0), *objects.pods}
     abandoned = {
         member

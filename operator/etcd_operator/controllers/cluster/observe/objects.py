@@ -1,7 +1,8 @@
 """Reads the Kubernetes objects of an EtcdCluster into `ObservedObjects`.
 
-Objects are selected by label, from the watch cache or from the API server. A live read also looks up by name each
-object whose absence would count as evidence, in case someone removed its label. The cache does not have such objects.
+Objects are selected by label, from the watch cache or, in a live read, from the API server. The operator draws
+conclusions from the absence of some objects, such as a member's claim. A live read also looks those objects up by name,
+in case someone has removed their label. The cache does not have unlabeled objects.
 """
 
 import asyncio
@@ -47,7 +48,7 @@ _Reader = Kube | WatchCache | NamespaceIndex
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PreviousRead:
-    """What a read of one cluster's objects needs from the one before. The parsed objects are too large to keep."""
+    """The data that one read of a cluster's objects passes to the next. The parsed objects are too large to keep."""
 
     known_cas: Mapping[str, Secret] = field(default_factory=dict)
     warnings: Mapping[str, ObjectWarnings] = field(default_factory=dict)
@@ -209,7 +210,8 @@ class ObjectObserver:
             elif manifest.kind == "Pod" and _missing_pod_is_proof(cluster, names, objects):
                 pods[manifest.name] = Pod(manifest.raw)
         if cluster.spec.storage.medium == "Memory":
-            # No member mounts a claim. Retained claims matter only before the bootstrap, which they prevent.
+            # No member mounts a claim. Claims with old data matter only for a new cluster, because they block its
+            # bootstrap.
             foreign = [manifest for manifest in foreign if manifest.kind != CLAIM]
             claims = {} if _is_initialized(names, objects) else claims
         return replace(objects, pods=pods, claims=claims, foreign=tuple(foreign))
@@ -220,7 +222,7 @@ def _is_initialized(names: Names, objects: Objects) -> bool:
 
 
 def _missing_pod_is_proof(cluster: EtcdCluster, names: Names, objects: Objects) -> bool:
-    """Whether rules conclude from a missing pod that its in-memory data is lost, or that its member has stopped."""
+    """Whether the planning takes a missing pod to mean that its in-memory data is lost or its member has stopped."""
     return cluster.spec.storage.medium == "Memory" or objects.replicas(names) == 0
 
 

@@ -1,6 +1,6 @@
 """Combines an EtcdCluster's Kubernetes objects and its members' responses into an `Observation`.
 
-Placements, nodes, bindings and restore data are read only when the cluster's state requires them.
+Nodes, PersistentVolumes, bindings and restore data are read only when the cluster's state requires them.
 """
 
 import asyncio
@@ -173,10 +173,11 @@ class Observer:
     async def _read_placements(
         self, live: ObservedObjects, *, refresh: bool, is_creating: bool
     ) -> Mapping[str, Placement]:
-        """Read the placements of unhealthy members.
+        """Read the state of the nodes on which unhealthy members and their volumes are located.
 
-        For a new cluster this is needed only if a pod is unschedulable, because its volume may be on a lost node.
-        The pods of a fenced cluster are always unready, so its status tells whether a member is unhealthy.
+        For a new cluster this is needed only if a pod is unschedulable, because its volume may be on a lost node. While
+        a migration blocks writes (phase Fenced), all pods are unready. The status then shows whether a member is
+        unhealthy.
         """
         status = live.cluster.status
         if status.phase == "Fenced" and all(member.healthy for member in status.members):

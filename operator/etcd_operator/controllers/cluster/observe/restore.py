@@ -63,7 +63,8 @@ class RestoreObserver:
         """Return the key hashes and key count of newly restored members, or None until all have responded.
 
         Hashing can outlast a reconcile, and can make a member too slow to respond. The comparison continues meanwhile.
-        A match is reused until the members change, because the reconciler observes again before it records the result.
+        If all hashes match, the result is reused until the members change, because the reconciler observes the cluster
+        again before it records the result.
 
         Raises `EtcdError` if etcd denies access.
         """
@@ -95,9 +96,10 @@ class RestoreObserver:
             comparison[1].cancel()
 
     async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int, restored: Restored) -> RestoredKeys:
-        """Hash one member at a time, so that the others keep serving. A fenced copy hashes on all members at once.
+        """Hash the keys on every member, and count the keys.
 
-        A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc).
+        A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc), so the members hash one at a
+        time. A migration's copy accepts no writes yet (see `core.etcd.fence`), so its members all hash at once.
         """
         hashes: dict[str, KeyHash] = {}
         if restored.migration_fences:
@@ -106,7 +108,7 @@ class RestoreObserver:
         else:
             for name, endpoint in endpoints.items():
                 hashes |= await fetch_key_hashes(self._etcd, {name: endpoint}, revision)
-            # The restore marked its revision as compacted, which identifies it.
+            # etcdutl marked the restored revision as compacted, so the compact revision equals the restored revision.
             revisions = {name: key_hash.compact_revision for name, key_hash in hashes.items()}
         try:
             return RestoredKeys(hashes=hashes, count=await self._count_keys(endpoints, revisions))

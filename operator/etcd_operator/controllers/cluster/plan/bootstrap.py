@@ -1,7 +1,8 @@
 """Records a successful bootstrap, and restarts one that cannot succeed.
 
-Each bootstrap ID is used once. Clients have no access until the cluster ID is recorded, so until then the operator may
-start over with new data directories and a new token. Afterward, no rule in this module starts another bootstrap.
+A bootstrap ID identifies one try at creating the etcd cluster, and is never reused. Clients have no access until etcd's
+cluster ID is recorded. Until then, the operator may start over with new data directories and a new cluster token.
+Afterward, no rule in this module starts another bootstrap.
 """
 
 from datetime import datetime, timedelta
@@ -33,9 +34,10 @@ def wait_for_valid_spec(state: ClusterState) -> Plan | None:
 def record_bootstrap(state: ClusterState) -> Plan | None:
     """Record the cluster ID once a quorum confirmed the member list and every member published its client URLs.
 
-    A member without client URLs may never have started, and the bootstrap guard would then block it permanently. If
-    its directory were emptied, it could also bootstrap again under its old identity. Names prove nothing, because
-    initial members have them from the first log entry (observed on 3.7; etcd's isMemberBootstrapped checks URLs).
+    Recording the ID enables the bootstrap guard, which makes etcd refuse to start on an empty data directory. A member
+    without client URLs may never have started, and the guard would then block it permanently. If its directory were
+    emptied, it could also bootstrap again under its old identity. A name in the member list does not prove a start,
+    because initial members have names from the first log entry (observed on 3.7; isMemberBootstrapped checks URLs).
     """
     desired, members = state.desired, state.membership
     if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:
@@ -57,7 +59,7 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
 
 
 def restart_bootstrap_after_change(state: ClusterState) -> Plan | None:
-    """Restart the bootstrap if the spec or its rendering changed before the cluster ID was recorded."""
+    """Restart the bootstrap if the spec or the generated pods changed before the cluster ID was recorded."""
     desired = state.desired
     if desired.bootstrapped or state.problems or not state.initialized:
         return None
@@ -81,7 +83,7 @@ def restart_stuck_bootstrap(state: ClusterState) -> Plan | None:
         return None
     for member in state.membership.members:
         if member.cannot_start and member.problem and member.problem.reason in FATAL_BOOTSTRAP_REASONS:
-            return _restart_bootstrap(state, f"It cannot succeed. {member.problem.message}")
+            return _restart_bootstrap(state, f"The current bootstrap cannot succeed. {member.problem.message}")
     if _has_election_timed_out(state):
         return _restart_bootstrap(
             state, f"All members are running, but they elected no leader within {FIRST_ELECTION_TIMEOUT.seconds} s."
@@ -129,7 +131,7 @@ def wait_for_bootstrap(state: ClusterState) -> Plan | None:
 
 
 def _restart_bootstrap(state: ClusterState, reason: str) -> Plan:
-    """Record a new bootstrap ID. Later reconciles use it to identify the objects to delete."""
+    """Record a new bootstrap ID. Later reconciles delete the objects that belong to the previous ID."""
     return record_desired_state(desired_for_new_bootstrap(state.observed), f"Restarting the bootstrap. {reason}")
 
 

@@ -1,7 +1,8 @@
-"""Which later rules must not run while a write of an earlier rule is rejected.
+"""Defines which rules must be skipped, mainly while the API server or etcd rejects a write of an earlier rule.
 
-Most of the order in `phases.RULES` expresses urgency. This module lists the part that safety requires. It omits
-dependencies that a rule checks itself: `promote_learners`, for example, requires the learner's bootstrap guard.
+The rules run in the order of `phases.RULES`. Most of that order only expresses urgency, so the later rules can run when
+one rule is stuck. This module lists the exceptions, in which running a later rule would be unsafe. It omits
+preconditions that a rule checks itself.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -30,7 +31,7 @@ from etcd_operator.controllers.cluster.state.preflight import Scope
 
 Rule = Callable[[ClusterState], Plan | None]
 
-#: These rules report progress. A blocked operation makes none, so the status reports the rejection instead.
+#: These rules report progress. They are skipped for a blocked operation, so that the status shows the rejected write.
 _PROGRESS: Set[Rule] = {
     bootstrap.wait_for_bootstrap,
     expansion.wait_for_expansion,
@@ -42,7 +43,7 @@ _PROGRESS: Set[Rule] = {
     workload.wait_for_members,
 }
 _RESTORE: Set[Rule] = {staging.stage_restore, staging.wait_for_restore, *_PROGRESS}
-#: These rules stop healthy members or delete data. They need all records to be current.
+#: These rules stop healthy members or delete data. They require the state stored in the annotations to be current.
 _DISRUPTIONS: Set[Rule] = {
     changes.remove_surplus_members,
     claims.retire_volumes_of_removed_members,
@@ -113,9 +114,10 @@ _WHILE_HIBERNATED: Set[Rule] = {
     requests.wait_for_certificates,
     workload.wait_for_blocker,
 }
-#: These rules wait until the members have resumed. A node that is missing may be about to return.
+#: These rules wait until the members have resumed from hibernation, because a missing node may be about to return.
 _AFTER_RESUME: Set[Rule] = {replacement.replace_member_on_deleted_node, staging.stage_restore, staging.wait_for_restore}
 
+#: For each rule, the later rules that are skipped while one of its writes is rejected.
 _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     claims.release_volumes: set(),
     retention.delete_cleanup_pods: set(),
@@ -137,7 +139,8 @@ _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
     # A node drain could otherwise evict a quorum of the remaining members.
     workload.lower_disruption_budget: {changes.remove_surplus_members, *_PROGRESS},
     workload.sync_workload: _DISRUPTIONS,
-    # Clients need the bootstrap guard in place, and a replacement member cannot be promoted without it.
+    # The mounted files contain the bootstrap guard, which keeps etcd from starting on an empty data directory.
+    # Client access and the promotion of a replacement member both require the guard.
     workload.refresh_mounted_files: {
         workload.publish_access,
         proxy.sync_member_services,

@@ -14,7 +14,8 @@ from etcd_operator.core.problem import sentences
 def enable_downgrade(state: ClusterState) -> Plan | None:
     """Ask etcd to migrate the storage of all members to the requested minor version.
 
-    etcd rejects the request while a downgrade is enabled, and until it has raised its version after a canceled one.
+    etcd rejects the request while a downgrade is already enabled. After a canceled downgrade, etcd also rejects the
+    request until the cluster version has been raised again.
     """
     version = _awaited_version(state)
     if version is None or _enabled_version(state) or _preparation_blocker(state):
@@ -46,7 +47,7 @@ def _cancellation_reason(state: ClusterState, enabled_version: str) -> str | Non
     # During a downgrade, a joining member of either version exits (allowedVersionRange in
     # server/etcdserver/cluster_util.go; observed on 3.5 to 3.7).
     if joining := [member for member in desired.members if desired.member_record(member).joining]:
-        return f"Member {joining[0]} cannot join while it is enabled. A requested downgrade continues afterward."
+        return f"Member {joining[0]} cannot join during a downgrade. A requested downgrade resumes after the join."
     if enabled_version == minor(desired.spec.version):
         return None  # The downgrade is complete, and etcd disables it within seconds.
     if requested_downgrade(state.observed, desired):

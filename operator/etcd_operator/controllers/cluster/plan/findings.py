@@ -15,7 +15,7 @@ from etcd_operator.core.problem import sentences
 
 
 def collect_findings(state: ClusterState) -> Findings:
-    """Evaluate every feature once. The result does not depend on which rule produced the plan."""
+    """Collect the progress and the problems of every operation, whichever rule produced this reconcile's plan."""
     members = state.membership
     restore = progress.build_restore_progress(state)
     restart = rollout.describe_rolling_restart(state)

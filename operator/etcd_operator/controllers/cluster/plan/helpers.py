@@ -1,4 +1,8 @@
-"""Applies changed settings to helper pods that cannot start. A pod's spec is immutable, so the pod is replaced."""
+"""Applies changed settings to helper pods that cannot start.
+
+Helper pods are the short-lived pods that the operator runs for tasks such as a restore or a volume cleanup. A pod's
+spec is immutable, so a pod with old settings is replaced.
+"""
 
 from etcd_operator.controllers.cluster.plan.common.steps import Delete, Plan
 from etcd_operator.controllers.cluster.state.cluster import ClusterState

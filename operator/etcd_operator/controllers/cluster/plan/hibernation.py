@@ -3,12 +3,12 @@
 Each state is recorded on the ConfigMap and the StatefulSet before its work begins:
 
 - Hibernated: The StatefulSet has no replicas, and the proxy has no Deployment. Only the rules that need no member run.
-  Certificates are therefore still renewed. The preconditions are not checked again.
+  Certificates are therefore still renewed. Once this state is recorded, `hibernation_blocker` is not checked again.
 - Resuming: The members start with the spec that they had. A member is not replaced for being slow, and a missing quorum
-  is not a loss yet. The record is removed when the members are healthy. It also expires after
+  is not reported as lost yet. The state ends when the members are healthy, or at the latest after
   `state.desired.cluster.RESUME_GRACE_PERIOD`.
 
-etcd takes no part in this. For the members, it is the same as a restart of all pods.
+Hibernation sends no request to etcd. For the members, it is the same as a restart of all pods.
 """
 
 from dataclasses import replace
@@ -41,7 +41,8 @@ from etcd_operator.core.problem import Problem, list_names, sentences
 #: How long a pod may outlast its termination grace period before the status reports it.
 STOP_GRACE_PERIOD = timedelta(seconds=60)
 _FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
-#: The results of `_unfinished_operation` that restart members, which a fence prevents.
+#: The results of `_unfinished_operation` that restart members. No member restarts while the cluster has a fence.
+#: A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
 _OPERATIONS_STOPPED_BY_FENCE = ("CA rotation", "downgrade", "rolling restart")
 
 
@@ -54,7 +55,7 @@ def hibernate(state: ClusterState) -> Plan | None:
 
 
 def resume(state: ClusterState) -> Plan | None:
-    """Record the start of a resume, the start of its grace period, or its early end."""
+    """Advance a resume: enter the state Resuming, start its grace period, or leave the state early."""
     record, observed = state.desired.hibernation, state.observed
     if record is None:
         return None
@@ -68,7 +69,7 @@ def resume(state: ClusterState) -> Plan | None:
     if _lacks_data_for_quorum(state):
         return _record(state, None, "The cluster cannot resume, because too few members have their data.")
     if not record.started_at and observed.objects.replicas(observed.names):
-        # The members may have waited for a certificate or for the operator. That time does not count.
+        # The members may have waited for a certificate or for the operator. The grace period excludes that time.
         return _record(state, replace(record, started_at=timestamp(observed.at)), "The members are starting.")
     return None
 
@@ -82,7 +83,7 @@ def _is_requested(state: ClusterState) -> bool:
 
 
 def hibernation_blocker(state: ClusterState) -> Problem | None:
-    """Return why a requested hibernation does not begin, or `None`. A transient problem ends without the user."""
+    """Return why a requested hibernation does not begin, or `None`. A transient problem needs no user action."""
     if not _is_requested(state):
         return None
     if risk := _describe_data_risk(state):
@@ -140,7 +141,7 @@ def _describe_data_risk(state: ClusterState) -> str | None:
     if state.desired.in_memory:
         return "Its data is in memory and would be lost. Set spec.hibernation to Disabled."
     if state.blocker is not None:
-        return f"Resolve the problem that the reason {state.blocker.reason} reports."
+        return f"First resolve the {state.blocker.reason} problem, which the Degraded condition describes."
     for member in state.membership.members:
         if claim := deleted_claim(state, member):
             return f"PersistentVolumeClaim {claim} was deleted, so member {member.name} must be replaced first."
@@ -148,7 +149,7 @@ def _describe_data_risk(state: ClusterState) -> str | None:
 
 
 def _unfinished_operation(state: ClusterState) -> str | None:
-    """Name the operation in progress. The members resume from one pod template, so they must be in the same state."""
+    """Name the operation in progress. Hibernation waits for it, as all members resume from one pod template."""
     desired = state.desired
     operations = {
         "bootstrap": not desired.bootstrapped,
@@ -196,7 +197,7 @@ def hibernation_problem(state: ClusterState) -> Problem | None:
     if not state.desired.is_hibernated:
         return None
     if lost := _lost_volumes(state):
-        effect = "The operator replaces such a member after the cluster has resumed."
+        effect = "After the cluster has resumed, the operator replaces each member that has no data."
         if _lacks_data_for_quorum(state):
             effect = "The cluster will resume without a quorum. Then recover from a member or restore a backup."
         return Problem(reason=Reason.VOLUME_DELETED, message=sentences(*lost, effect))

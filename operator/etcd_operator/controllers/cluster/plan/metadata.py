@@ -1,7 +1,8 @@
 """Applies changes of `spec.objectMetadata` where server-side apply does not.
 
-The StatefulSet controller creates the claims from an immutable template. Secrets are compared without a hash, which
-does not reveal a removed key. Two annotations on these objects therefore list the keys that the operator has added.
+This concerns claims and Secrets. The StatefulSet controller creates the claims from an immutable template. For Secrets,
+the operator only checks that the desired fields are present, so it would not notice a label or annotation that was
+removed from the spec. On both kinds, two annotations list the keys that the operator has added and may remove again.
 """
 
 from collections.abc import Mapping
@@ -18,7 +19,7 @@ from etcd_operator.core.kube.views import KubeObject
 def has_outdated_claim_metadata(state: ClusterState) -> bool:
     """Whether the StatefulSet's claim template has outdated labels or annotations.
 
-    Admission policies and provisioners need them when a claim is created, so a later patch is not enough.
+    Admission policies and provisioners read the metadata when a claim is created, so patching it later is not enough.
     """
     live = state.desired.live_claim_metadata
     if live is None:
@@ -51,7 +52,7 @@ def _metadata_step(state: ClusterState, live: KubeObject) -> Step | None:
 
 
 def _listed_keys(live: KubeObject, annotation: str) -> set[str]:
-    """Return the keys in an annotation. Those of the operator are never removed, because they identify the data."""
+    """Return the keys that an annotation lists, except the operator's own, which identify the data and must stay."""
     keys = live.annotations.get(annotation, "").split(",")
     return {key for key in keys if not key.startswith(f"{GROUP}/") and key not in object_labels("")}
 

@@ -53,7 +53,7 @@ PREFLIGHT: Phase = (
     helpers.delete_outdated_helper_pods,
 )
 
-#: A restore cutover or a quorum recovery replaces the etcd cluster, so it excludes all later phases.
+#: Switching to restored data and recovering the quorum both replace the etcd cluster. No later phase runs meanwhile.
 OFFLINE: Phase = (
     workload.restore_selector_labels,
     control.close_client_ports,
@@ -101,8 +101,8 @@ SYNC: Phase = (
     reload.refresh_certificates,
 )
 
-#: Restores fault tolerance before any planned disruption. A member with another cluster's data is isolated before
-#: clients get access, and the users and roles are applied.
+#: Restores fault tolerance before any planned disruption. Before clients get access, the users and roles are applied,
+#: and any member with another cluster's data is excluded from the client Service.
 CONVERGE: Phase = (
     replacement.reschedule_initial_members,
     replacement.delete_abandoned_claims,
@@ -155,7 +155,7 @@ ACCESS: Phase = (
     metadata.sync_object_metadata,
 )
 
-#: The members stop only after every record is current, because no record can be corrected without them.
+#: Hibernation follows all rules that update the stored state, because those rules need running members.
 HIBERNATION: Phase = (hibernation.hibernate,)
 
 #: Reports what the cluster is waiting for. Defragmentation is here because any other change takes precedence.
@@ -199,7 +199,7 @@ _OPERATIONS: dict[Rule, Operation] = {
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The next plan, and the rejected writes that the rules turned out not to need any more."""
+    """The next plan, and the previously rejected writes that no rule proposes any more (`obsolete`)."""
 
     plan: Plan
     obsolete: frozenset[Write]
@@ -213,8 +213,8 @@ def plan(state: ClusterState) -> Plan:
 def decide(state: ClusterState, rejections: Rejections) -> Decision:
     """Return the plan of the first rule that can proceed.
 
-    A rejected write is left out until its retry is due. A rule that has no other step, or whose check has failed, is
-    skipped together with the rules that depend on it.
+    A write that the API server or etcd rejected is left out of the plan until its retry is due. If that leaves a rule
+    without steps, or if the rule's dry run was rejected, the rule is skipped together with the rules that depend on it.
     """
     blocked = set(blocked_by_status()) if STATUS_WRITE in rejections else set()
     blocked.update(blocked_by_preflight(state))
@@ -236,7 +236,7 @@ def decide(state: ClusterState, rejections: Rejections) -> Decision:
             blocked.update(blocked_by_rule(state, rule, later))
             continue
         if steps:
-            # The later rules get their turn after these steps. Their rejections stay in the status until then.
+            # The later rules run only in a later reconcile. Their rejections stay in the status until then.
             unvisited = {later_rule.__name__ for later_rule in later}
             needed.update(write for write in rejections if write.rule in unvisited)
         chosen = replace(proposed, steps=steps, rule=name, operation=_OPERATIONS.get(rule))

@@ -1,7 +1,8 @@
 """Returns a member to the last working pod template when its new pod is not created.
 
-A dry run can pass although the real pod is rejected: another workload may take the freed quota, or a policy may
-treat the StatefulSet controller differently. The rule relies on a timeout, because Kubernetes drops repeated events.
+Before a rolling restart deletes a pod, the operator checks the new pod with a dry run. The real pod can still be
+rejected: another workload may take the freed quota, or a policy may treat the StatefulSet controller differently. The
+rule detects this with a timeout and not from events, because Kubernetes drops repeated events.
 """
 
 from dataclasses import replace
@@ -23,7 +24,7 @@ POD_CREATION_TIMEOUT_SECONDS = 30
 
 
 def awaited_pods(state: ClusterState) -> list[str]:
-    """Return the members whose pod the StatefulSet controller should now create from a template that is rolled out."""
+    """Return the members that wait for the StatefulSet controller to create their pod from the new pod template."""
     desired = state.desired
     stateful_set = state.observed.stateful_set
     if stateful_set is None or stateful_set.is_terminating:

@@ -3,6 +3,9 @@
 For each member, the operator updates the configuration file, updates the pod template, deletes the pod, and waits for
 the member to recover. Members that are down go first, because the change may fix them. Followers are next. The leader
 transfers leadership and goes last. A member that does not recover stops the rollout.
+
+In this module, a revision identifies a version of the members' pod template and configuration, as in a StatefulSet. The
+target revision is the one that all members should reach. It is empty while the user's spec cannot be rolled out.
 """
 
 from dataclasses import replace
@@ -37,7 +40,10 @@ SECRET_MOUNT_TIMEOUT = timedelta(minutes=2)
 
 
 def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
-    """Return the members with an outdated file or pod. Without a target revision, only started restarts continue."""
+    """Return the members whose configuration file or pod is outdated.
+
+    Without a target revision, no configuration file counts as outdated, but outdated pods are still replaced.
+    """
     desired = state.desired
     if not desired.bootstrapped:
         return ()
@@ -51,7 +57,7 @@ def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
 
 
 def _missed_new_ca(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member rejects the new CA, which means that it started with older files than its pod indicates."""
+    """Whether the member rejects the new CA, which means that its pod started with an outdated CA bundle."""
     rotating_ca, pod = state.rotating_ca, member.pod
     if rotating_ca is None or pod is None or pod.is_terminating:
         return False
@@ -90,7 +96,7 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
     """Return the member that is restarting or restarts next, or `None` if there is none.
 
     This is the first unblocked member in restart order, or the first member if all are blocked. During a membership
-    change, only members that cannot run qualify, because the restart may allow them to join.
+    change, only members whose etcd cannot start are restarted, because the restart may allow them to join.
     """
     pending_members = members_to_restart(state)
     if state.membership.confirmed and not restart_precedes_scale_up(state) and describe_membership_change(state):
@@ -113,8 +119,9 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
 def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
     """Return why the member must not restart now, or `None` if it may.
 
-    A member that cannot run serves no clients, and a restart may fix it. Even so, a second member gets a new spec only
-    after the first one works. A member with a terminating claim is replaced instead of restarted.
+    A member whose etcd cannot start may restart although others are unhealthy: it serves no clients, and a restart may
+    fix it. Even so, a second member gets a new spec only after the first member works with that spec. A member with a
+    terminating claim is replaced instead of restarted.
     """
     if claim := deleted_claim(state, member):
         return f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates."
@@ -163,7 +170,10 @@ def _waits_for_quorum(state: ClusterState, member: MemberState) -> bool:
 
 
 def update_member_config(desired: DesiredCluster, member: MemberState, reason: str) -> Plan:
-    """Update the member's file to the target revision, and mark its pod as outdated. The pod template follows."""
+    """Update the member's file to the target revision, and mark its pod as outdated.
+
+    A later reconcile updates the pod template.
+    """
     pod = member.pod.uid if member.pod else ""
     member_record = replace(desired.member_record(member.name), revision=desired.target_revision, outdated_pod=pod)
     return record_desired_state(desired.with_member_records({member.name: member_record}), reason)
@@ -186,7 +196,7 @@ def describe_restart_cause(state: ClusterState) -> str:
     if state.desired.is_rolling_out:
         return "A restart was requested."
     if _is_revoking(state):
-        return "Access was restricted, and only a restart ends the watches that are already open."
+        return "Access was restricted for a client, and only a restart ends the watches that the client already has."
     if any(_is_reverting(state, member) for member in state.membership.members):
         return "A change was reverted."
     if state.rotating_ca is not None:
@@ -206,7 +216,8 @@ def _was_restarted_for_revocation(state: ClusterState, member: MemberState) -> b
 def _is_reverting(state: ClusterState, member: MemberState) -> bool:
     """Whether the member is restarting to return to the applied spec after the user reverted a change.
 
-    Once its file is correct again, the only evidence is a pod that is newer than the Progressing condition.
+    Once the member's configuration file is reverted, the only remaining sign of the restart is a pod that was created
+    after the Progressing condition began to report a rolling restart.
     """
     desired, member_record = state.desired, state.desired.member_record(member.name)
     if desired.target_revision != desired.revision:
@@ -240,7 +251,7 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
         return None
     message = _restart_summary(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
     if not pending_members and not unready_members:
-        return f"{message} Waiting until etcd has saved snapshots."
+        return f"{message} Waiting until each member has saved a Raft snapshot, which the upgrade requires."
     if unready_members:
         return sentences(
             message, f"Waiting for {unready_members[0].name} to become ready.", unready_members[0].unhealthy_message
@@ -268,7 +279,7 @@ def is_restarting(state: ClusterState, member: MemberState) -> bool:
 
 
 def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member has not recovered since it got a new spec or CA bundle, which may be the cause."""
+    """Whether the member has not recovered since it got a new spec or CA bundle. The update may be at fault."""
     desired = state.desired
     has_new_spec = desired.is_rolling_out and desired.revision_of(member.name) == desired.target_revision
     return not _has_recovered(member) and (has_new_spec or _was_restarted_for_rotation(state, member))

@@ -35,10 +35,11 @@ MIN_STATEFUL_SET_RESYNC_DELAY, MAX_STATEFUL_SET_RESYNC_DELAY = timedelta(seconds
 
 
 def stop_copied_workloads(state: ClusterState) -> Plan | None:
-    """Delete the StatefulSet and the proxy Deployment of a copy. Both are configured to reach the original's members.
+    """Delete a StatefulSet and a proxy Deployment that were copied from another namespace, name or cluster domain.
 
-    Pods cannot detect another cluster domain by themselves. The claims and the ConfigMap stay, so nothing is lost. A
-    cluster whose status records a bootstrap has run here and is not stopped: the operator's domain may be wrong.
+    Their pods are configured to reach the original cluster's members, and cannot detect a different cluster domain by
+    themselves. The claims and the ConfigMap stay, so nothing is lost. A cluster whose status records a bootstrap has
+    already run here and is not stopped, because the operator's own cluster domain setting may be wrong.
     """
     observed, names = state.observed, state.observed.names
     if state.blocker is None or state.blocker.reason != Reason.COPIED_DATA:
@@ -64,7 +65,7 @@ def halt_when_blocked(state: ClusterState) -> Plan | None:
 
 
 def wait_for_blocker(state: ClusterState) -> Plan | None:
-    """Keep reading the objects while a problem lasts. No watch event reports that a foreign object was deleted."""
+    """Keep polling while a preflight problem lasts. No watch event reports the deletion of another owner's object."""
     return Plan(waiting=state.blocker.message) if state.blocker else None
 
 
@@ -95,16 +96,17 @@ def wait_for_leftovers(state: ClusterState) -> Plan | None:
 
 
 def delete_superseded_objects(state: ClusterState) -> Plan | None:
-    """Delete a StatefulSet or ConfigMap from before the last restore or recovery. The volumes' records replace them.
+    """Delete a StatefulSet or ConfigMap that predates the last restore or quorum recovery.
 
-    Applying over them is not enough. Server-side apply would keep the annotations that the importing tool owns, and
+    This happens when a tool imports an old export of the objects. The operator recreates them from the annotations on
+    the claims. Server-side apply would not be enough: it would keep the annotations that the importing tool owns, and
     the pods would keep serving the old data.
     """
     objects = state.observed.objects
     names = state.observed.names
     for manifest in (objects.stateful_sets.get(names.stateful_set), objects.config_maps.get(names.config_map)):
         if manifest is not None and is_superseded(state.observed, manifest):
-            reason = "It is older than the last restore or quorum recovery on the volumes."
+            reason = "It predates the last restore or quorum recovery of the cluster's data, and will be recreated."
             return Plan.of(Delete.of(manifest, reason, propagation="Foreground"))
     return None
 
@@ -182,7 +184,7 @@ def _has_desired_spec(live: ObjectsByName, manifest: n.Manifest) -> bool:
 
 
 def is_pod_configuration_current(state: ClusterState) -> bool:
-    """Whether new pods would start as desired. The StatefulSet's copy of the records may still be out of date."""
+    """Whether new pods would start as desired. The StatefulSet's annotations may still be out of date."""
     if _pod_prerequisites(state):
         return False
     return _has_desired_spec(state.observed.objects.stateful_sets, stateful_set(state.desired))
@@ -217,7 +219,8 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
 def isolate_foreign_members(state: ClusterState) -> Plan | None:
     """Exclude a member from the client Service for as long as it serves another cluster's data.
 
-    This rule also includes the members that started while the cluster was closed to clients.
+    This rule also adds members to the Service that started while clients were kept out, which is the case until the
+    users and roles have been applied.
     """
     steps: list[Step] = []
     for member in state.membership.members:
@@ -235,8 +238,8 @@ def isolate_foreign_members(state: ClusterState) -> Plan | None:
 def publish_access(state: ClusterState) -> Plan | None:
     """Publish the client Service and Secret once the bootstrap is recorded and the bootstrap guards are in place.
 
-    No write may be acknowledged earlier. At least one claim must also record the cluster ID. Only claims outlive the
-    EtcdCluster, and their data could not be found again without the record.
+    Before that, the bootstrap may start over, so no client write may be acknowledged. At least one claim must also
+    record the cluster ID. Only claims outlive the EtcdCluster, and their data could not be found without that record.
     """
     observed, desired = state.observed, state.desired
     recorded = any(record.cluster_id == desired.cluster_id for record in volume_records(observed).values())
@@ -272,7 +275,10 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
 
 
 def _missing_since(state: ClusterState, live: KubeObject) -> datetime | None:
-    """Return the later of the StatefulSet's creation and the start of Degraded. `None` means that it just happened."""
+    """Estimate since when pods are missing: the later of the StatefulSet's creation and the start of Degraded.
+
+    Returns `None` if the status of a bootstrapped cluster does not report Degraded yet.
+    """
     created = live.created_at
     if not state.desired.bootstrapped:
         return created
@@ -290,7 +296,9 @@ def wait_for_members(state: ClusterState) -> Plan | None:
 
 
 def desired_max_unavailable(state: ClusterState) -> int:
-    """Return the largest number of members on one node, limited so that quorum holds before and after a scale-down.
+    """Return maxUnavailable for the PodDisruptionBudget.
+
+    This is the largest number of members on one node, limited so that quorum holds before and after a scale-down.
 
     An evicted member with a node-local volume waits for its node. With a budget of one, draining a node that has two
     members would never finish. The budget also allows draining two nodes at once, which the quorum tolerates. While a

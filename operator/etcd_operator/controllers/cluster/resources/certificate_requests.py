@@ -1,7 +1,8 @@
 """Builds cert-manager CertificateRequests, and the Secret that holds their private keys until they are answered.
 
-The operator requests certificates for its own keys instead of creating cert-manager Certificates. It can then hold back
-a certificate from a new CA until the members trust that CA. cert-manager would write it to the mounted Secret at once.
+The operator requests certificates for its own keys instead of creating cert-manager Certificates. This lets the
+operator withhold a certificate from a new CA until the members trust that CA. With a Certificate, cert-manager would
+write the new certificate to the mounted Secret at once.
 """
 
 import base64
@@ -18,11 +19,12 @@ CERTIFICATE_REQUEST = "CertificateRequest"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class IssuerRequest:
-    """A certificate that an issuer must sign. The key is stored under the name `leaf.secret`.
+    """A certificate that an issuer must sign. In the Secret of private keys, its entry is named `leaf.secret`.
 
     Attributes:
         lifetime: The requested validity, as a Go duration.
-        context: Identifies the state that the request was made for. An answer for another state is not used.
+        context: A hash of the operator's current certificate from the issuer, and of any rotation request. It is part
+            of the request's name, so an answer that was obtained before one of them changed is not used.
     """
 
     leaf: LeafRequest

@@ -7,9 +7,10 @@ A file takes one of three forms, which differ in `initial-cluster` and `initial-
   etcd's member list, including unstarted learners, or etcd fails with "member count is unequal".
 - Bootstrap guard: only the member itself, and `existing`. It is used at all other times.
 
-The bootstrap guard keeps a member that lost its data from starting empty (invariant 2). If the data directory has data,
-etcd ignores both settings. If it is empty, etcd has no peer to join and exits on every start (observed on 3.5 to 3.7).
-A cluster that is created from a backup has the guard from the beginning, so its members wait for the staged data.
+The bootstrap guard keeps a member that lost its data from starting empty (invariant 2 in ARCHITECTURE.md). If the data
+directory has data, etcd ignores both settings. If it is empty, etcd has no peer to join and exits on every start
+(observed on 3.5 to 3.7).
+A cluster that is created from a backup has the guard from the beginning, so its members wait for the backup's data.
 """
 
 from typing import Any

@@ -1,4 +1,12 @@
-"""The desired state of a cluster, which is the input of the resource builders."""
+"""The desired state of a cluster, which is the input of the resource builders.
+
+The applied spec is the spec that the members run. A rendering is the pod template and the etcd settings that the
+operator generated from a spec, and a revision is a hash of a rendering (see `state.desired.revision`).
+
+A restore first stages its data, which means that it writes the data to a new directory on each volume. At the cutover,
+the members stop and start again on that directory. The bootstrap guard is a configuration that makes etcd exit if its
+data directory is empty (see `resources.config_map`).
+"""
 
 import hashlib
 import json
@@ -80,6 +88,7 @@ class DesiredCluster:
     #: The revision that all members should reach. It differs from `revision` during a rolling restart, and is ""
     #: while the user's spec cannot be rolled out.
     target_revision: str = ""
+    #: Set while the user's spec still requests a revision whose rollout was reverted.
     reverted: RevertedRollout | None = None
     #: The value of the restart annotation for the last completed restart.
     restart: str = ""
@@ -98,7 +107,8 @@ class DesiredCluster:
     #: The user's current `spec.accessControl.enabled`, and the progress of applying it.
     wants_access_control: bool = False
     access: AccessRecord | None = None
-    #: By kind of object, the live annotations while a restore or recovery record in them is unreadable.
+    #: If a restore or recovery record is unreadable: the live annotations by kind of object. The builders write those
+    #: records back unchanged.
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     #: Finished restore requests and former cluster IDs, see `restore_history`.
     restore_history: frozenset[str] = frozenset()
@@ -149,7 +159,7 @@ class DesiredCluster:
 
     @property
     def is_closed_to_clients(self) -> bool:
-        """Whether clients must not connect yet, because the data may have other users and roles than the spec."""
+        """Whether clients must not connect yet, because the spec's users and roles are not applied to the data."""
         if not self.wants_access_control or self.access is None:
             return False
         return not self.bootstrapped or self.access.cluster_id != self.cluster_id

@@ -51,8 +51,9 @@ def network_policies(desired: DesiredCluster) -> list[Manifest]:
 def _members_policy(desired: DesiredCluster) -> Manifest:
     """Admit peers, proxies, the operator, clients and metrics scrapers. Members connect only to each other.
 
-    Clients are allowed even with a proxy, because they connect directly while none is ready. On some networks, removing
-    that rule later would break established connections. Only pending access control keeps clients and proxies out.
+    Clients are allowed even with a proxy, because they connect directly while no proxy is ready. On some networks,
+    removing that rule later would break established connections. Clients and proxies are denied only while the users
+    and roles of access control are not applied yet.
     """
     members, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
     is_open = not desired.is_closed_to_clients
@@ -87,7 +88,10 @@ def _etcdctl_policy(desired: DesiredCluster) -> Manifest:
 
 
 def _restore_policy(desired: DesiredCluster) -> Manifest:
-    """Let the staging pods download a backup from an object store or from the relay. Only they can reach the relay."""
+    """Let the pods that restore a backup download it from an object store or from the relay pod.
+
+    The relay pod serves a backup from a volume (see `helpers.relay_pod`). No other pods can reach it.
+    """
     cluster = {CLUSTER_LABEL: desired.names.name}
     staging_pods = pods({**cluster, PURPOSE_LABEL: Purpose.RESTORE.value})
     relay = pods({**cluster, PURPOSE_LABEL: Purpose.RELAY.value})

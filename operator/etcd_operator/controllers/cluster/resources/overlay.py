@@ -1,4 +1,7 @@
-"""Validates `spec.podTemplate`. Fields that would break the members are reported before any write."""
+"""Validates the overlay: the user's `spec.podTemplate`, which is merged into the members' pod template.
+
+Fields that would break the members are reported before any write.
+"""
 
 import posixpath
 from pathlib import PurePosixPath
@@ -8,7 +11,7 @@ from etcd_operator.core.etcd.options import environment_advice
 from etcd_operator.core.kube.merge import keyed_items, merge_key_problems
 from etcd_operator.core.kube.names import GROUP, Manifest, object_labels
 
-#: The keyed lists of the pod spec and of the etcd container.
+#: The lists in the pod spec and in the etcd container whose items are merged by a key, such as `name`.
 POD_LISTS = ("containers", "initContainers", "ephemeralContainers", "volumes", "imagePullSecrets", "hostAliases")
 CONTAINER_LISTS = ("env", "volumeMounts")
 RESERVED_VOLUMES = {"data", "config", "server", "peer"}

@@ -1,10 +1,15 @@
 """The cluster record, and its encoding as a JSON annotation on the ConfigMap and the StatefulSet.
 
+The record stores what the members run and the progress of long operations, such as a restore. A restore first stages
+its data, which means that it writes the data to a new directory on each volume. At the cutover, the members stop and
+start again on that directory. A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
+
 The JSON keys are the field names in camelCase. Fields that have their default value are omitted. Changing a name, a
 default or a meaning therefore requires a new `ClusterRecord.version`.
 
 A value that does not match this format may come from a newer operator. An unknown field also counts as a mismatch,
-because the next write would drop it. `state.preflight` stops the operations that depend on such a value (invariant 11).
+because the next write would drop it. `state.preflight` stops the operations that depend on such a value (invariant 11
+in ARCHITECTURE.md).
 """
 
 import json
@@ -53,7 +58,8 @@ class MemberRecord:
             was added later. A member therefore never opens the data of another member.
         member_id: etcd's member ID in hex, or "" if unknown.
         joining: The member was added and has not started, so it gets the join configuration.
-        revision: Revision of the member's configuration file, or "" for the applied spec.
+        revision: The spec revision (see `state.desired.revision`) of the member's configuration file, or "" for that of
+            the applied spec.
         outdated_pod: UID of the pod that ran when the file last changed. That pod must be replaced.
         pod: With in-memory storage, the UID of the pod that was observed to have the member's data.
     """
@@ -120,9 +126,9 @@ class Recovery:
         phase: Stopping can be canceled unless `irreversible` is set. During ForcingNewCluster, `member` is the only
             recorded member and becomes the only one in etcd. The StatefulSet has no replicas until Completed.
         revision: The member's etcd revision, or 0 if unknown.
-        irreversible: Another member was the only recorded one before, and the other volumes are already marked as
-            removed.
-        candidates: The candidates whose logs are compared, until the most advanced one is known.
+        irreversible: The user chose another member after the recovery had passed Stopping. The other volumes are
+            already marked as removed, so the recovery cannot be canceled.
+        candidates: The members whose logs are being compared. Empty once the most advanced one is known.
         requested_member: The member that the user named, if it differs from `member`.
     """
 
@@ -153,14 +159,16 @@ class Restore:
         directory_id: ID of the directory that receives the data.
         for_migration: The data is an exact copy of a fenced cluster. It keeps its fence, and `revision_bump` is 0.
         fences: From Stopping on, the IDs of the fences in the staged data, in hex.
-        revision_bump: The revision bump.
-        source: For a rollback, the directory to read on its only member. "" while the logs of `members` are compared.
+        revision_bump: The value for `etcdutl snapshot restore --bump-revision`.
+        source: For a rollback, the directory to copy. `members` then has only the member whose volume holds that
+            directory. "" while the logs of `members` are compared.
         unreadable_directories: The directories that a rollback could not read, as `member/directory`.
-        staged_claim_uids: UIDs of the staged claims, in the order of `members`.
+        staged_claim_uids: UIDs of the claims on which the data was staged, in the order of `members`.
         pod_uids: UIDs of the members' pods when Stopping began. Only these get a short grace period.
         retained_directories: See `Restored`.
         highest_revision: The highest known revision of the current cluster.
-        revision: From the backup's manifest, as are `latest_revision` and `keys`. They are 0 or `None` for a rollback.
+        revision: The etcd revision in the backup's manifest. `latest_revision` and `keys` also come from the manifest.
+            All three are 0 or `None` for a rollback.
         problem: Why the restore failed, or what a rollback may lose because of unreadable directories.
         incompatible: The failure is permanent: the backup is not the requested one, or is incompatible with this
             version.
@@ -194,7 +202,10 @@ class Restore:
 
     @property
     def max_source_revision(self) -> int:
-        """The highest backup revision that the bump suits. Without a limit, each restore would double the revision."""
+        """The highest backup revision that is accepted, given that the bump was computed for `assumed_revision`.
+
+        The bump is added to the backup's actual revision. Without this limit, each restore could double the revision.
+        """
         return self.assumed_revision + MIN_GAP_REVISIONS
 
     @property
@@ -218,7 +229,8 @@ class Restored:
             one first.
         revision: The lowest revision at which the restored cluster may start. `latest_revision` is the highest.
         keys: The expected number of keys, apart from changes between those two revisions.
-        problem: Why verification failed. For a rollback that did not fail, whose data was unreadable.
+        problem: Why verification failed. For a rollback that did not fail, a message that names the members whose data
+            was unreadable.
     """
 
     id: str
@@ -243,13 +255,16 @@ class AccessRecord:
     """The progress of access control. It exists for as long as the operator manages etcd's users.
 
     Attributes:
-        cluster_id: The etcd cluster to which the spec was last applied, or "". Any other one is closed to clients.
+        cluster_id: ID of the etcd cluster to which the spec's users and roles were last applied, or "". While the
+            cluster has another ID, as after a restore, clients are kept out.
         clients: The entries of `spec.clients` whose users the operator has created or is about to create.
-        is_restart_due: A client loses read access, so all members must restart after the change.
+        is_restart_due: A client loses read access. All members must restart after the change, to end the client's
+            watches.
         outdated_pods: UIDs of the pods that may still serve the watches of such a client.
         was_enabled: Whether authentication was enabled before the first change under this record, or None if etcd has
             not been read yet. The operator disables authentication only if this is False.
-        shared_root_ca: Digest of the client CA whose root certificate API servers may have received, or "".
+        shared_root_ca: Digest of the client CA that was in use when the cluster last ran without access control, or "".
+            API servers may still have a certificate from that CA for etcd's user `root`.
     """
 
     cluster_id: str = ""

@@ -119,7 +119,10 @@ def client_leaf(desired: DesiredCluster) -> LeafRequest:
 
 
 def operator_leaf(desired: DesiredCluster, side: Side) -> LeafRequest:
-    """Describe the certificate that the operator needs from an issuer. On the peer port, it only tests handshakes."""
+    """Describe the certificate that the operator requests for itself from a cert-manager issuer.
+
+    The operator uses its peer certificate only to test TLS handshakes.
+    """
     name = ca_secret_name(desired, side)
     if side == "client":
         return replace(client_leaf(desired), secret=name)
@@ -138,7 +141,7 @@ def named_client_leaf(desired: DesiredCluster, client: ClientAccess) -> LeafRequ
 
 
 def binding_leaf(desired: DesiredCluster, identity: BindingIdentity) -> LeafRequest:
-    """Describe the certificate of an API server that is confined to its prefix."""
+    """Describe the certificate of an API server whose etcd user can access only the binding's key prefix."""
     return LeafRequest(
         secret=identity.secret_name(desired.names),
         side="client",

@@ -61,7 +61,10 @@ def stateful_set(desired: DesiredCluster) -> Manifest:
 
 
 def _template_of_revision(desired: DesiredCluster) -> Manifest:
-    """Return the stored pod template of the template revision, which an earlier operator version may have generated."""
+    """Return the pod template that is stored for `desired.template_revision`.
+
+    An earlier operator version may have generated it. Without a stored template, it is generated from the spec.
+    """
     rendering = desired.renderings.get(desired.template_revision)
     template = deepcopy(rendering.pod_template) if rendering else render_pod_template(desired)
     annotations = {REVISION: desired.template_revision, **desired.ca_annotations}

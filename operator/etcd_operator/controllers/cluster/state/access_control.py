@@ -1,7 +1,9 @@
 """Determines the etcd users that the spec and the ApiServerBindings call for, and how etcd differs from them.
 
-The Secret of a binding's identity outlives the binding, because the API server keeps running and mounts it. The user
-exists for as long as that Secret does and its namespace is allowed.
+With access control, each binding's API server gets an etcd user that can access only the binding's key prefix. A
+`BindingIdentity` describes that user, and a Secret holds the user's certificate. The Secret outlives the binding,
+because the API server keeps running and mounts it. The user exists for as long as the Secret exists and the binding's
+namespace may use the cluster.
 """
 
 from collections.abc import Iterator, Sequence
@@ -35,7 +37,7 @@ _ACCESS = {"Read": Access.READ, "ReadWrite": Access.READ_WRITE}
 #: A client with one of these prefixes administers all keys, and does not claim them as its own.
 _ADMINISTRATIVE_PREFIXES = ("", "/")
 _COMPACTION_REFUSAL = (
-    "An API server that is confined to its prefix cannot compact, and spec.options.autoCompaction.mode of the "
+    "With access control, an API server cannot compact etcd's history, and spec.options.autoCompaction.mode of the "
     "EtcdCluster is Disabled. Set it to Periodic or Revision."
 )
 
@@ -45,10 +47,11 @@ class User:
     """An etcd user for an entry of `spec.clients` or for an API server.
 
     Attributes:
-        secret: The Secret with its certificate.
+        secret: Name of the Secret with the user's certificate.
         identity: Set for an API server.
-        is_retained: The binding was deleted.
-        refusal: Why the operator does not create the user, or "". Other namespaces see it, so it names none of them.
+        is_retained: The binding was deleted, but its Secret and user remain.
+        refusal: Why the operator does not create the user, or "". Other tenants can read this message, so it must not
+            name any namespace.
     """
 
     name: str
@@ -80,7 +83,7 @@ def _client_user(state: ClusterState, client: ClientAccess) -> User:
 
 
 def _binding_users(state: ClusterState) -> Iterator[User]:
-    """Yield the users that have a Secret, and then decide on the other bindings in the order of their precedence."""
+    """Yield the bindings' users: first those that have a Secret, then the others in their order of precedence."""
     bindings = state.observed.bindings
     existing = {binding.identity for binding in bindings or ()}
     accepted = allowed_identities(state)
@@ -117,9 +120,10 @@ def _binding_user(
 def _binding_refusal(
     state: ClusterState, identity: BindingIdentity, accepted: Sequence[BindingIdentity], *, has_claim: bool
 ) -> str:
-    """Return why a binding gets no user, or "". A binding chooses its prefix, so it could ask for another's keys.
+    """Return why a binding gets no user, or "" if it gets one.
 
-    The binding controller resolves overlaps within one namespace, where a binding may take over from a deleted one.
+    A binding chooses its own prefix, so it could ask for the keys of another tenant. Overlaps within one namespace are
+    left to the binding controller, because there a binding may take over the prefix of a deleted binding.
     """
     if is_compaction_disabled(state.observed.cluster.spec):
         return _COMPACTION_REFUSAL
@@ -149,13 +153,17 @@ def _prefixes_of_clients(state: ClusterState) -> list[str]:
 
 
 def _is_owned(state: ClusterState, store: AuthStore, user: str) -> bool:
-    """The role is the proof in a backup, and the record is the proof after someone has deleted the role."""
+    """Whether the operator created this etcd user.
+
+    The operator gives each of its users a dedicated role (see `role_of`), which also identifies the user in restored
+    data. The `AccessRecord` identifies the user after someone has deleted that role.
+    """
     recorded = state.desired.access.clients if state.desired.access else ()
     return user in store.roles or user in recorded or is_binding_user(user)
 
 
 def owned_users(state: ClusterState, store: AuthStore) -> set[str]:
-    """Return the operator's users that exist in etcd, or whose role does."""
+    """Return the names of the operator's users for which etcd has the user or its role."""
     return {user for user in (*store.users, *store.roles) if _is_owned(state, store, user)}
 
 
@@ -176,9 +184,10 @@ def is_applied(store: AuthStore | None, user: User) -> bool:
 
 
 def identities_with_certificates(state: ClusterState) -> list[BindingIdentity]:
-    """Return the identities whose Secrets must exist. A binding uses its Secret at once, so the user comes first.
+    """Return the identities whose Secrets must exist.
 
-    Existing Secrets are also renewed after access control is disabled, because API servers may still mount them.
+    A binding starts to use its Secret at once, so a new Secret waits until the etcd user exists. Existing Secrets are
+    also renewed after access control is disabled, because API servers may still mount them.
     """
     new = [user.identity for user in requested_users(state) if user.identity and _is_usable(state, user)]
     return sorted({*allowed_identities(state), *new})
@@ -189,7 +198,11 @@ def _is_usable(state: ClusterState, user: User) -> bool:
 
 
 def _is_compacting(state: ClusterState) -> bool:
-    """Decide from the rendering. The applied spec omits defaults, which differ between operator versions."""
+    """Whether the etcd settings of the applied revision enable automatic compaction.
+
+    This reads the stored settings instead of the spec, because operator versions can generate different settings from
+    the same spec.
+    """
     rendering = state.desired.renderings.get(state.desired.revision)
     return rendering is not None and bool(rendering.settings.get("auto-compaction-retention"))
 
@@ -216,8 +229,8 @@ def _compaction_blocker(state: ClusterState) -> str | None:
     if _is_compacting(state) or is_restarting:
         return None
     return (
-        "An API server that is confined to its prefix cannot compact, and the members still run without automatic "
-        "compaction. Restart them with 'kubectl etcd restart' to apply it."
+        "With access control, an API server cannot compact etcd's history, and the members still run without automatic "
+        "compaction. Restart them with 'kubectl etcd restart' to enable automatic compaction."
     )
 
 
@@ -241,7 +254,11 @@ def are_clients_kept_out(state: ClusterState) -> bool:
 
 
 def is_shared_root_trusted(state: ClusterState) -> bool:
-    """Whether the members still trust the CA of a root certificate that API servers may have received."""
+    """Whether the members still trust the client CA from a time when access control was disabled.
+
+    Without access control, API servers receive a certificate for etcd's user `root`. That certificate grants full
+    access until its CA is rotated.
+    """
     record = state.desired.access
     if record is None or not record.shared_root_ca or not state.desired.wants_access_control:
         return False

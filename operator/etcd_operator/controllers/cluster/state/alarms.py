@@ -1,4 +1,7 @@
-"""Recognizes the alarms that no current member raised. They are part of etcd's database, so a restore keeps them."""
+"""Recognizes the alarms that no current member raised. They are part of etcd's database, so a restore keeps them.
+
+A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
+"""
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.fence import is_fence
@@ -6,7 +9,7 @@ from etcd_operator.core.etcd.model import Alarm, AlarmKind
 
 
 def has_restored_alarms(state: ClusterState) -> bool:
-    """Whether an alarm that came with restored data is still to be disarmed. A fenced cluster keeps its alarms."""
+    """Whether an alarm that came with restored data must be disarmed. Always False while a fence is active."""
     members = state.membership
     has_former = any(is_of_former_member(state, alarm) for alarm in members.alarms if alarm.kind != AlarmKind.OTHER)
     return not members.fences and (has_former or has_restored_anonymous_alarm(state))
@@ -22,7 +25,10 @@ def is_of_former_member(state: ClusterState, alarm: Alarm) -> bool:
 
 
 def has_restored_anonymous_alarm(state: ClusterState) -> bool:
-    """Whether a CORRUPT alarm names no member while restored data is verified. All members got the same snapshot."""
+    """Whether a CORRUPT alarm for member ID 0 is active while restored data is being verified.
+
+    Such an alarm came with the backup. The members cannot differ, because all were restored from the same snapshot.
+    """
     restored = state.desired.restored
     is_starting = restored is not None and restored.phase == "Starting"
     return is_starting and Alarm(member_id=0, kind=AlarmKind.CORRUPT) in state.membership.alarms

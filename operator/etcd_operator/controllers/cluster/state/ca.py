@@ -8,6 +8,8 @@ keys are the only record of the phase:
 3. DROP (`dropped.crt`): the members restart to stop trusting the old CA.
 
 For the CA of a cert-manager issuer, the keys `*.issuer`, `*.operator.crt` and `*.operator.key` replace `*.key`.
+
+A side is `peer` (traffic between members) or `client`. Each side has its own CA.
 """
 
 import hashlib
@@ -100,11 +102,11 @@ class StoredCA:
         return type(self)(side=self.side, signer=self.signer, next=next_ca, previous=self.previous)
 
     def with_newest(self, ca: CA) -> Self:
-        """Return the same phase with another way to sign for the newest CA."""
+        """Return a copy in the same phase, with `newest` replaced by `ca`. The CA certificate is expected to match."""
         return replace(self, next=ca) if self.next else replace(self, signer=ca)
 
     def replace_without_rotation(self, new_ca: CA) -> Self:
-        """Return the DROP phase directly, because the members can no longer get certificates from the signer."""
+        """Make `new_ca` the signer and skip to DROP. This is for when the old CA can no longer issue certificates."""
         return type(self)(side=self.side, signer=new_ca, dropped=self.signer.cert_pem)
 
     def advance_rotation(self) -> Self:
@@ -204,9 +206,10 @@ def trust_digest(certificates: bytes) -> str:
 
 
 def sides_to_restart_for(desired: DesiredCluster, pod: Pod) -> tuple[Side, ...]:
-    """Return the sides on which the pod's trusted CAs differ from the desired ones but overlap with them.
+    """Return the sides on which the pod must restart to load the current CA bundle.
 
-    A rolling restart cannot fix a pod whose CAs are unknown or have no overlap.
+    A side is included if the pod's trusted CAs differ from the desired ones but overlap with them. A rolling restart
+    cannot fix a pod whose CAs are unknown or have no overlap.
     """
     return tuple(
         side

@@ -1,7 +1,7 @@
 """Determines where the Secrets of `spec.clients` belong, and what prevents their delivery.
 
 A client's Secret is in the cluster's namespace. Another namespace gets a copy only if its owner opts in with a label.
-A namespace that cannot be read is unknown, which justifies neither creating nor deleting a copy.
+If a namespace cannot be read, the operator does not create a requested copy there, and does not delete it.
 """
 
 from collections.abc import Iterator
@@ -76,7 +76,7 @@ def namespace_problem(observed: Observation, namespace: str) -> str | None:
         return f"The operator cannot access namespace {namespace}. {error}"
     live = observed.client_secrets.namespaces.get(namespace)
     source = observed.names.namespace
-    # One message covers both cases, because a namespace that has not opted in must reveal nothing about itself.
+    # One message covers both cases, so that a tenant cannot find out whether another namespace exists.
     if live is None or not accepts_copies(live, source):
         return (
             f"Namespace {namespace} does not exist or does not accept client Secrets from this namespace. To allow "

@@ -1,4 +1,4 @@
-"""Evaluates an observation once, for use by both `plan` and `status`."""
+"""Derives the `ClusterState` from an `Observation`, once per observation, for use by both `plan` and `status`."""
 
 from dataclasses import dataclass
 from typing import Self
@@ -52,10 +52,12 @@ class ClusterState:
         problems: Messages that explain why the user's spec is invalid.
         version_problem: Why `spec.version` cannot follow the running version, or `None`.
         version_mismatch: Describes a member whose image has another version than `spec.version`, or is `None`.
-        pending: The fields in which the user's spec differs from the applied spec.
+        pending: The fields in which the user's spec differs from the applied spec, which is the one that the members
+            run.
         initialized: The ConfigMap or the StatefulSet has a `ClusterRecord`. Bootstrap may still be in progress.
-        published: The current status shows that clients were given access.
+        published: The stored Available condition shows that clients have been given access to the cluster.
         rotating_ca: The CA that is being rotated, if any.
+        blocker: The most severe problem that `preflight` found, if any.
     """
 
     observed: Observation

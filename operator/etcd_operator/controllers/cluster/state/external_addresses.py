@@ -2,6 +2,8 @@
 
 A node that cannot be observed may still exist. Its address stays published, and in the certificate, until the node is
 known to be gone.
+
+An address is published if the status lists a URL with it.
 """
 
 from collections import Counter
@@ -108,7 +110,11 @@ def _is_node_list_complete(observed: Observation) -> bool:
 
 
 def _usable_nodes(observed: Observation) -> list[Node]:
-    """Return the nodes that have an address. If there are too many, return the published and enough ready ones."""
+    """Return the nodes that have an address.
+
+    If the node list is incomplete, return only the nodes whose address is in the status, and enough other ready nodes
+    to have `PUBLISHED_NODE_COUNT` ready ones.
+    """
     nodes = [node for node in observed.nodes or () if node.addresses]
     if _is_node_list_complete(observed):
         return nodes

@@ -1,12 +1,16 @@
-"""Tells the fences of migrations from those that came with restored data. See `core.etcd.fence`.
+"""Distinguishes the fences of migrations from stale fences, which came with restored data.
 
-A backup that was taken behind a fence contains it. The staging pods report such fences, and the cutover records them as
-stale. The cluster controller disarms only those, so a fence that a migration raises at any later time stays.
+A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`). Lifting a fence means
+disarming that alarm.
+
+Alarms are part of etcd's database, so a backup of a fenced cluster contains the fence. The pods that prepare restored
+data report the fences in it, and the restore records them as stale. The cluster controller disarms only stale fences,
+so it never removes a fence that a migration raises later.
 """
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
-FENCED_MESSAGE = "A migration has fenced the cluster."
+FENCED_MESSAGE = "A migration has fenced the cluster, which blocks all writes."
 
 
 def stale_fences(state: ClusterState) -> frozenset[str]:
@@ -23,8 +27,8 @@ def migration_fences(state: ClusterState) -> tuple[str, ...]:
 
 
 def describe_lifting(state: ClusterState) -> str:
-    """Tell the user how to lift the fence deliberately, and when that is safe (invariant 13)."""
+    """Tell the user how to lift the fence. The source and the target of a migration must never both accept writes."""
     return (
-        "If the other etcd of the migration accepts no writes, you can lift the fence with "
+        "If the other etcd of the migration (its source or its target) accepts no writes, you can lift the fence with "
         f"'kubectl etcd ctl {state.desired.names.name} -n {state.observed.cluster.metadata.namespace} -- alarm disarm'."
     )

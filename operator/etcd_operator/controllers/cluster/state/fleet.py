@@ -1,5 +1,8 @@
 """Decides which clusters may restart after an operator upgrade.
 
+A rollout is the restart that applies a new operator version's changes to one cluster. The fleet is all EtcdClusters
+that the operator manages. They wait in a queue, so that only a limited number of rollouts run at once.
+
 The statuses of the EtcdClusters are the only record. A cluster counts toward the limit while its status has
 `operatorRollout.startedAt`, so the limit holds across operator restarts and leader changes.
 """
@@ -16,9 +19,10 @@ from etcd_operator.core.kube.names import ROLLOUT_ORDER
 UP_TO_DATE = "UpToDate"
 #: A rollout that takes longer counts as failed until it completes.
 ROLLOUT_TIMEOUT = timedelta(minutes=15)
-#: A waiting cluster loses its place if no reconcile has evaluated it for this long, so that it cannot block the rest.
+#: A waiting cluster that has not been reconciled for this long is skipped in the queue, so that it cannot block others.
 PLACE_TIMEOUT = timedelta(minutes=3)
-#: The timeout in a large fleet. It must exceed the health check interval, which also grows with each cluster.
+#: In a large fleet, this value times the number of clusters replaces `PLACE_TIMEOUT`. The result must exceed the health
+#: check interval, which also grows with the number of clusters.
 PLACE_TIMEOUT_PER_CLUSTER = timedelta(seconds=0.2)
 
 #: The namespace and name of an EtcdCluster.
@@ -36,7 +40,7 @@ class Turn:
 
     may_start: bool = False
     needs_approval: bool = False
-    message: str = "The rollout starts when it is this cluster's turn."
+    message: str = "The rollout is queued, because the operator limits how many clusters restart at the same time."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -110,7 +114,7 @@ def _has_failed(entry: FleetEntry, now: datetime) -> bool:
 
 
 def _waiting_places(fleet: Mapping[ClusterName, FleetEntry], now: datetime) -> list[tuple[int, ClusterName]]:
-    """Return the sort key of each waiting cluster that still has its place."""
+    """Return the sort key of each waiting cluster that was reconciled recently enough to stay in the queue."""
     timeout = max(PLACE_TIMEOUT, len(fleet) * PLACE_TIMEOUT_PER_CLUSTER)
     return [
         (entry.order, name)

@@ -1,7 +1,10 @@
-"""Reads and validates the answers to cert-manager CertificateRequests.
+"""Reads and validates the answers to cert-manager CertificateRequests. An answer is the request's status.
 
-An issuer does not publish its CA. The operator learns it from the answer to the request for its own certificate, and
-stores both in the CA Secret (see `state.ca`). It repeats that request before it renews any other certificate.
+An issuer does not publish its CA. The operator therefore requests a certificate for itself and takes the CA from the
+answer. It stores that certificate and the CA in the CA Secret (see `state.ca`). Before it renews any other certificate,
+it repeats that request to detect whether the issuer's CA has changed.
+
+A side is `peer` (traffic between members) or `client`. Each side has its own CA.
 """
 
 import base64
@@ -93,7 +96,8 @@ def read_ca_answer(observed: Observation, desired: DesiredCluster, request: Issu
         return answer
     offered = IssuerCA(cert_pem=answer.ca_pem, issuer=request.issuer, operator=answer.leaf)
     current = _newest_issuer_ca(observed, desired, request.leaf.side)
-    # Each such renewal would be due sooner than the last one, and would make clients reload their certificates.
+    # A renewal that does not extend the expiry is useless. It would be repeated at ever shorter intervals, and clients
+    # would have to reload their certificates each time.
     if current and is_renewal_due(observed, desired, current) and offered.not_after == current.not_after:
         return _failed(
             f"The {request.leaf.side} certificates cannot be renewed, because a CA of {request.issuer.description} "
@@ -208,11 +212,14 @@ def _certificate_problem(
     if problem := key_pair_problem(leaf.cert_pem, leaf.key_pem, ca_pem):
         return f"It is invalid: {problem}."
     if is_foreign_managed_ca(observed.names, request.side, ca_pem):
-        return "The operator created its CA for another EtcdCluster or purpose. Give the issuer its own CA."
+        return (
+            "The issuer signs with a CA that the operator created for another EtcdCluster or purpose. Give the issuer "
+            "a separate CA."
+        )
     if has_expired(ca_pem, observed.at):
-        return f"Its CA expired at {inspect(ca_pem).not_after:%Y-%m-%d %H:%M} UTC. Renew the issuer's CA."
+        return f"The issuer's CA expired at {inspect(ca_pem).not_after:%Y-%m-%d %H:%M} UTC. Renew that CA."
     if any(inspect(pem).has_name_constraints for pem in (ca_pem, *bundle_certificates(leaf.cert_pem))):
-        return "Its CA has name constraints. Use an issuer whose CAs have none."
+        return "A CA of the issuer has name constraints. Use an issuer whose CAs have none."
     info = inspect(leaf.cert_pem)
     if not info.client or (request.server and not info.server):
         usages = "server auth and client auth" if request.server else "client auth"

@@ -1,8 +1,12 @@
 """Evaluates the health of the members and the quorum from what etcd and Kubernetes report.
 
-Unknown is not down (invariant 4). A member is down only if its pod is missing or not running, its port refuses
-connections, or the kubelet has also found it unready for some time. A timeout or an election alone leaves it unknown.
-A fence makes every pod unready, so the readiness of a fenced cluster's pods proves nothing.
+A member is healthy, down or unknown. An unknown member must never be treated as down (invariant 4 in ARCHITECTURE.md).
+A member is down only if its pod is missing or not running, its port refuses connections, or it fails the operator's
+health check and the kubelet has also found it unready for some time. A timeout or an election alone leaves the member
+unknown.
+
+A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`). It makes every pod unready, so
+an unready pod of a fenced cluster does not show that the member is down.
 """
 
 from dataclasses import dataclass
@@ -45,10 +49,11 @@ class MemberState:
 
     Attributes:
         list_entry: Its entry in etcd's member list, if known.
-        down: It is proven not to serve. A member that is neither healthy nor down is unknown.
+        down: It is proven to serve no requests. A member that is neither healthy nor down is unknown.
         foreign: It reports the ID of another etcd cluster.
         unhealthy_reason: A `Reason`, or "" if it is healthy.
         unhealthy_message: Complete sentences that explain the reason, or "" if it is healthy.
+        problem: The diagnosis of its pod or volume, if any.
     """
 
     name: str
@@ -101,7 +106,7 @@ class MemberState:
 
     @property
     def cannot_start(self) -> bool:
-        """Whether a known problem keeps etcd from running. False while a new attempt is running."""
+        """Whether a known problem keeps etcd from running. False while the container runs, as between two crashes."""
         return self.problem is not None and not (self.pod and is_running(self.pod))
 
     @property
@@ -266,7 +271,7 @@ def _evaluate_member(
     foreign = _is_foreign(answer, desired.cluster_id)
     problem = _diagnose_foreign_volume(observed, desired, name) or _diagnose_member(observed, name, pod)
     if problem and desired.awaits_backup and problem.reason == Reason.DATA_MISSING:
-        problem = None  # The bootstrap guard stops the member until the backup is staged.
+        problem = None  # The member is meant to exit until the backup has been restored to its volume.
     cause = _diagnose_health(name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem)
     is_defragmenting = cause is not None and _is_defragmenting(observed, name, pod, answer)
     if is_defragmenting:
@@ -293,7 +298,10 @@ def _running_since(pod: Pod | None) -> datetime | None:
 
 
 def _is_defragmenting(observed: Observation, name: str, pod: Pod | None, answer: MemberProbe | None) -> bool:
-    """Whether Status times out on the process that was asked to defragment. It blocks Status until it has finished."""
+    """Whether the member's Status request timed out because the member is being defragmented.
+
+    etcd blocks Status until a defragmentation ends. The etcd process must be the one that was asked to defragment.
+    """
     attempt = observed.defragmenting_member
     if attempt is None or attempt.name != name or pod is None or pod.is_terminating or not is_running(pod):
         return False
@@ -374,7 +382,10 @@ def _diagnose_health(
 
 
 def _is_down(observed: Observation, name: str, pod: Pod | None, answer: MemberProbe | None) -> bool:
-    """Whether the member is proven down, as the module docstring defines. The readiness probe needs a quorum."""
+    """Whether an unhealthy member is proven down, as the module docstring defines.
+
+    The readiness probe needs a quorum, so a member that cannot reach one also becomes unready and counts as down.
+    """
     if pod is None or pod.is_terminating or not is_running(pod):
         return True
     if answer and answer.error and answer.error.kind == ErrorKind.REFUSED:

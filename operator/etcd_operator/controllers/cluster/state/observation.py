@@ -38,7 +38,7 @@ class Objects:
     #: Pods with the cluster's label that are not members: proxies, helper pods, and pods of an earlier StatefulSet.
     other_pods: Mapping[str, Pod] = field(default_factory=dict)
     claims: Mapping[str, Claim] = field(default_factory=dict)
-    #: Objects that have a name that the cluster may need, and no proof that they are ours. See `ownership`.
+    #: Objects that have a name that the cluster may need, but that do not provably belong to it. See `ownership`.
     foreign: tuple[KubeObject, ...] = ()
 
     def secret_data(self, name: str) -> dict[str, bytes]:
@@ -189,7 +189,11 @@ class DefragmentResult:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ObservedBinding:
-    """An ApiServerBinding that may use the cluster. `has_claim`: it has published the arguments of its API server."""
+    """An ApiServerBinding that may use the cluster.
+
+    `has_claim` is True if the binding has published its API server's arguments in `status.arguments`. The API server
+    may then already use its key prefix, so the binding takes precedence over others that request that prefix.
+    """
 
     identity: BindingIdentity
     has_claim: bool
@@ -205,7 +209,7 @@ class ClusterConsumers:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """One observation of a cluster. `answers` has an entry for every member that could be queried."""
+    """One observation of a cluster. `answers` has the response or error of every member that could be queried."""
 
     at: datetime
     #: The API server's time in its last response, or `None` if unknown.
@@ -230,10 +234,11 @@ class Observation:
     hashes: Mapping[str, KeyHash] | None = field(default_factory=dict)
     #: etcd's error if it denied access to the hashes for `hashes` or `restored_keys`.
     hash_denial: EtcdError | None = None
-    #: Secrets from earlier reconciles that have since disappeared. A CA's key exists nowhere else.
+    #: The CA Secrets as earlier reconciles saw them. They are used to restore a Secret that was deleted or overwritten,
+    #: because the key of a generated CA exists nowhere else.
     cached_secrets: Mapping[str, Secret] = field(default_factory=dict)
-    #: Objects that the API server mutated when they were applied, by kind and name. The value is the desired hash and
-    #: the resulting `write_version`. Applying them again would change nothing.
+    #: Objects that the API server mutated when they were applied, by kind and name. The value is the hash of the
+    #: desired object and the resulting `write_version`. Applying these objects again would change nothing.
     accepted_mutations: Mapping[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
     #: etcd's recent rejection of a membership change, or "" if a change may be attempted.
     membership_refusal: str = ""
@@ -262,7 +267,8 @@ class Observation:
     #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
     client_secrets: ObservedClientSecrets = field(default_factory=ObservedClientSecrets)
-    #: Read only for access control. Those with a claim come first, then the older ones. `None` if unknown.
+    #: Read only for access control. Bindings with `has_claim` come first, and each group is sorted oldest first. `None`
+    #: if unknown.
     bindings: tuple[ObservedBinding, ...] | None = ()
     #: etcd's users and roles, or why they could not be read. Both are `None` without access control or a quorum.
     auth: AuthStore | None = None

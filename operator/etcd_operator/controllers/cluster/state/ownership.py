@@ -1,7 +1,7 @@
 """Decides which objects belong to an EtcdCluster.
 
 A matching name proves nothing: every StatefulSet `db` has a pod `db-0`, and many have a claim `data-db-0`. The observer
-keeps objects without proof in `Objects.foreign`, so no rule can change them.
+puts an object that does not provably belong to the cluster in `Objects.foreign`, where planning never changes it.
 """
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
@@ -10,7 +10,7 @@ from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_LABEL, ORIGIN, REV
 from etcd_operator.core.kube.views import KubeObject
 
 CLAIM = "PersistentVolumeClaim"
-#: By kind, an annotation that only the operator writes. It is the proof after somebody removed the labels.
+#: By kind, an annotation that only the operator writes. It identifies the object if someone has removed the labels.
 _PROOF_ANNOTATIONS = {CLAIM: CLUSTER_ID, "Pod": REVISION}
 
 

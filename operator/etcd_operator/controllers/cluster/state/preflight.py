@@ -1,6 +1,8 @@
 """Finds problems that only a person can resolve: unreadable records, copied data and name conflicts.
 
-These checks come before all rules, because every rule assumes that the objects are ours and that we understand them.
+A record is state that the operator stores in annotations (see `state.records`). Copied data means objects that were
+written for another cluster. These checks come before all planning, which assumes that the objects belong to this
+cluster and that their records are readable.
 """
 
 from collections.abc import Iterable, Iterator
@@ -70,7 +72,7 @@ def limit_scale_up(observed: Observation, desired: DesiredCluster) -> Observatio
 
 
 def _current_size(desired: DesiredCluster) -> int:
-    """The number of ordinals that the members span, also while they are stopped or a restore is staged."""
+    """The highest member ordinal plus one. It includes stopped members, and the members of a restore in progress."""
     members = (*desired.members, *(desired.restore.members if desired.restore else ()))
     return max((desired.names.ordinal(member) or 0 for member in members), default=-1) + 1
 
@@ -82,7 +84,7 @@ def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Itera
     is_running = (
         is_initialized and desired.bootstrapped and desired.replicas > 0 and observed.objects.replicas(observed.names)
     )
-    # Only the unreadable record could say whether stopped members may start, and on which data.
+    # If the members are stopped, the unreadable record may be what says whether they may start, and on which data.
     scope = Scope.DATA_OPERATIONS if is_running else Scope.EVERYTHING
     for manifest in carriers:
         yield from _unreadable_cluster_record(manifest, scope)
@@ -129,7 +131,10 @@ def _unreadable_blocker(manifest: KubeObject, subject: str, scope: Scope) -> Blo
 
 
 def _incomplete_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
-    """Claims that have etcd data but do not say where. An empty cluster must not start beside that data."""
+    """Report claims that have an etcd cluster ID, but lack the member state or the name of the data directory.
+
+    Without this check, an empty cluster would start on those volumes and ignore their data.
+    """
     for claim in claims:
         recorded = claim.annotations
         if not recorded.get(n.CLUSTER_ID) or recorded.get(n.MEMBER_STATE) == MEMBER_REMOVED:
@@ -146,7 +151,7 @@ def _incomplete_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
 
 
 def _missing_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
-    """Claims with a volume of unknown content. A claim that our StatefulSet created has the origin annotation."""
+    """Report bound claims whose content is unknown. A claim from our StatefulSet has the origin annotation."""
     for claim in claims:
         recorded = claim.annotations
         is_known = n.ORIGIN in recorded or n.CLUSTER_ID in recorded or recorded.get(n.ALLOW_BOOTSTRAP) == "true"
@@ -167,7 +172,8 @@ def _copied_records(observed: Observation) -> Iterator[Blocker]:
 
 def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> Blocker:
     recorded = manifest.annotations[n.ORIGIN].rpartition("/")[0]
-    # If only the checksum differs, the names were replaced in the text of the copy.
+    # The annotation ends with a checksum of the names. If only the checksum differs, someone made the copy with search
+    # and replace, and the original names are unknown.
     source = "another cluster" if recorded == names.address else recorded[:400]
     message = (
         f"{_describe(manifest)} was created for {source}, but this cluster is {names.address} "
@@ -181,14 +187,18 @@ def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> 
 
 
 def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
-    """CA Secrets with the CA of another cluster. If the members already trust a CA, the TLS rules keep that one."""
+    """Report CA Secrets that contain the CA of another cluster.
+
+    If the members already trust a CA, nothing is reported, because `plan.tls` keeps the trusted CA.
+    """
     for side in tls_sides(desired):
         name = ca_secret_name(desired, side)
         ca = parse_stored_ca(side, observed.objects.secret_data(name))
         if ca and contains_foreign_ca(observed.names, ca) and not trusted_bundle(observed, desired, side):
             message = (
                 f"Secret {name} contains a CA that the operator created for another EtcdCluster or purpose. A shared "
-                "CA grants access to all that trust it. Delete the Secret, and the operator creates a new CA."
+                "CA grants access to every cluster that trusts it. Delete the Secret, and the operator creates a "
+                "new CA."
             )
             yield Blocker(reason=Reason.COPIED_DATA, message=message, scope=Scope.EVERYTHING)
 
@@ -214,7 +224,7 @@ def _conflict_scope(observed: Observation, desired: DesiredCluster, manifest: Ku
         return Scope.EVERYTHING
     if ordinal >= size or (manifest.kind == "Pod" and observed.objects.replicas(observed.names)):
         return Scope.NEW_MEMBERS
-    # A member would mount this claim. This pod prevents the proof that all members have stopped.
+    # A member would mount a foreign claim. A foreign pod makes it impossible to prove that all members have stopped.
     return Scope.EVERYTHING
 
 

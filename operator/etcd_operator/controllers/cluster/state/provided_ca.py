@@ -2,6 +2,8 @@
 
 The operator copies a provided CA into the cluster's CA Secret and issues certificates from the copy. Providing another
 CA starts a rotation. An unusable CA is reported, and the cluster keeps its current copy.
+
+A side is `peer` (traffic between members) or `client`. Each side has its own CA.
 """
 
 from datetime import timedelta
@@ -16,7 +18,9 @@ from etcd_operator.core.pki.issuing import KeyPair
 
 #: Replacing a CA takes two rolling restarts, so it must remain valid for at least this long.
 MIN_CA_VALIDITY = timedelta(hours=1)
-_SHARED_CA_ADVICE = "A shared CA grants access to all that trust it. Provide another CA, or use the mode Managed."
+_SHARED_CA_ADVICE = (
+    "A shared CA grants access to every cluster that trusts it. Provide another CA, or use the mode Managed."
+)
 
 
 def provided_ca_secret_name(observed: Observation, side: Side) -> str:

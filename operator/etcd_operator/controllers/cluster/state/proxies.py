@@ -11,7 +11,7 @@ from etcd_operator.core.kube.names import proxy_selector
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
-#: How long a proxy may be unready before the status reports it, from its creation or since a member became ready.
+#: The status reports an unready proxy only if the proxy is this old and a member has been ready for this long.
 PROXY_STARTUP_GRACE_PERIOD = timedelta(seconds=20)
 
 
@@ -88,7 +88,7 @@ def _unready_reason(state: ClusterState, pod: Pod) -> str | None:
 
 def _has_had_backend(state: ClusterState) -> bool:
     """Whether a member has passed its readiness probe for long enough that every proxy should have noticed."""
-    if state.membership.fences:
+    if state.membership.fences:  # A migration's write block (`core.etcd.fence`) makes every member unready.
         return False
     pods = [member.pod for member in state.membership.members if member.pod and is_serving(member.pod)]
     ready_times = (pod.condition("Ready").changed_at or pod.created_at for pod in pods)

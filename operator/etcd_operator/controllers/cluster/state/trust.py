@@ -1,4 +1,7 @@
-"""Determines which CA the members trust and which one can sign."""
+"""Determines which CA the members trust and which one can sign.
+
+A side is `peer` (traffic between members) or `client`. Each side has its own CA.
+"""
 
 from datetime import datetime
 
@@ -14,8 +17,8 @@ from etcd_operator.core.pki.inspection import PKIError, inspect, key_matches, si
 def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> StoredCA | None:
     """Return the side's CA if it has expired by both the operator's and the API server's clock, otherwise `None`.
 
-    One clock can be wrong, and replacing a CA too early breaks the quorum. An expired CA from an external change does
-    not count, because the members trust another CA that is still valid.
+    One clock can be wrong, and replacing a CA too early breaks the quorum. If someone has overwritten the CA Secret
+    with an expired CA, the result is `None`, because the members still trust their valid CA.
     """
     ca = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(desired, side)))
     if ca is None or not has_expired(ca.signer.cert_pem, earliest_time(observed)):
@@ -64,7 +67,7 @@ def signing_ca(observed: Observation, desired: DesiredCluster, side: Side) -> St
     if ca is None or expired_ca(observed, desired, side):
         return None
     trusted = trusted_bundle(observed, desired, side)
-    # A CA that replaced another one in one step is not in the bundle until the members have its certificates.
+    # After `replace_without_rotation`, the bundle still has only the dropped CA until the members get new certificates.
     return ca if is_in_bundle(ca.signer.cert_pem, trusted) or is_in_bundle(ca.dropped, trusted) else None
 
 

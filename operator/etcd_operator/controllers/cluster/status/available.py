@@ -1,4 +1,8 @@
-"""Computes the Available condition, which reports whether clients can write."""
+"""Computes the Available condition, which reports whether clients can write.
+
+A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`). A cutover is the part of a
+restore in which all members stop and then start with the restored data.
+"""
 
 from datetime import timedelta
 
@@ -16,7 +20,8 @@ MEMBER_STARTUP_GRACE_PERIOD = timedelta(seconds=60)
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
     "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
-    "The fence of a target ends with its EtcdMigration. The fence of a source stays if the migration completes."
+    "If this cluster is the migration's target, it accepts writes when the EtcdMigration ends. If it is the source, "
+    "it keeps rejecting writes after a successful migration."
 )
 
 
@@ -74,7 +79,10 @@ def _with_quorum(state: ClusterState, findings: Findings) -> ConditionState:
     if migration_fences(state):
         return _unavailable(Reason.FENCED, _FENCED_MESSAGE)
     if stale_fences(state):
-        message = "The cluster rejects writes until the operator disarms the fence that came with the restored data."
+        message = (
+            "The restored data contains a fence, which is an alarm that a migration raised to block writes. The "
+            "cluster rejects writes until the operator disarms the alarm."
+        )
         return _unavailable(Reason.RESTORING if state.published else Reason.STARTING, message)
     if findings.nospace_alarm:
         return _unavailable(Reason.NO_SPACE_ALARM, findings.nospace_alarm)

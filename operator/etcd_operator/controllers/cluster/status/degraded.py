@@ -19,7 +19,7 @@ from etcd_operator.core.problem import Problem, sentences
 def degraded_condition(state: ClusterState, findings: Findings, outcome: Outcome) -> ConditionState:
     """Report the most important problem.
 
-    A refusal by etcd comes first, because it keeps the operator from repairing the other problems.
+    If etcd rejects the operator's requests, that comes first, because the operator cannot repair anything else.
     """
     if findings.members_await_issuer and findings.certificate_request_problem and not findings.data_at_risk:
         other = _degraded(

@@ -17,7 +17,7 @@ from etcd_operator.core.problem import sentences
 
 
 def events_for_steps(plan: Plan, *, published: bool) -> list[Event]:
-    """Return at most one event per step. Routine writes before the cluster is `published` produce none."""
+    """Return at most one event per step. Routine writes produce no event until clients have access (`published`)."""
     events = (_step_event(step, plan.operation, published=published) for step in plan.steps)
     return [event for event in events if event is not None]
 
@@ -86,7 +86,7 @@ def events_for_status_change(before: EtcdClusterStatus | None, after: EtcdCluste
 
 
 def _defragmentation_event(before: DefragmentationStatus | None, after: DefragmentationStatus | None) -> Event | None:
-    """Report the start of each member, the end of a run, and that a run cannot start yet."""
+    """Report that a defragmentation has to wait, has moved on to the next member, or has ended."""
     before, after = before or DefragmentationStatus(), after or DefragmentationStatus()
     run, previous = after.run, before.run
     if run is None or run == previous:
@@ -108,7 +108,10 @@ def _forced_rotation_event(before: EtcdClusterStatus | None, after: EtcdClusterS
         return None
     message = "The client CA rotation no longer waits for bound API servers."
     if rotation.outdated_bindings:
-        message += f" Those of ApiServerBinding {', '.join(rotation.outdated_bindings)} lose access until they restart."
+        message += (
+            f" The API servers of ApiServerBinding {', '.join(rotation.outdated_bindings)} lose access until they "
+            "restart."
+        )
     return Event(type="Warning", reason="CARotationForced", message=message)
 
 

@@ -1,4 +1,9 @@
-"""Computes the UpToDate condition and `status.operatorRollout`. Writing `startedAt` starts the rollout."""
+"""Computes the UpToDate condition and `status.operatorRollout`.
+
+An operator rollout is the restart of a cluster's pods after an operator upgrade has changed the generated pods. Only a
+limited number of clusters restart at once, and `Turn` says whether this cluster may start (see `state.fleet`). The
+rollout starts when the status has `operatorRollout.startedAt`.
+"""
 
 from datetime import timedelta
 
@@ -23,13 +28,17 @@ def evaluate_operator_rollout(
     if rollout is None and state.blocker is not None and state.is_blocked(Scope.EVERYTHING):
         return None, ConditionState(UP_TO_DATE, "Unknown", state.blocker.reason, state.blocker.message)
     if rollout is None:
-        return None, ConditionState(UP_TO_DATE, "True", Reason.TEMPLATES_CURRENT, "No operator rollout is pending.")
+        return None, ConditionState(
+            UP_TO_DATE, "True", Reason.TEMPLATES_CURRENT, "No pod has to restart for an operator upgrade."
+        )
     if is_skipped(cluster, rollout):
-        message = f"The rollout is skipped. To allow it, remove the annotation {SKIP_ROLLOUT}."
+        message = (
+            f"The pod restart for the operator upgrade is skipped. To allow it, remove the annotation {SKIP_ROLLOUT}."
+        )
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_SKIPPED, message)
     if state.desired.hibernation is not None or migration_fences(state):
         end = "the cluster has resumed" if state.desired.hibernation else "the migration's fence is lifted"
-        message = f"The rollout waits until {end}. Other clusters do not wait for it."
+        message = f"The pod restart for the operator upgrade waits until {end}. Other clusters do not wait for it."
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_DEFERRED, message)
     if rollout.started_at is None:
         if waiting := _check_start(state, rollout, turn, phase):
@@ -38,7 +47,7 @@ def evaluate_operator_rollout(
     if problem := _describe_failure(state, rollout, progressing, degraded):
         return rollout, _outdated(
             Reason.ROLLOUT_FAILED,
-            "The rollout has not completed, and no other cluster starts automatically.",
+            "The rollout of the operator upgrade has not completed, so no other cluster restarts automatically.",
             problem,
             f"Fix the cause, roll back the operator, or set the annotation {SKIP_ROLLOUT} to {rollout.revision} to "
             "continue without this cluster.",
@@ -53,7 +62,10 @@ def _outdated(reason: Reason, *messages: str) -> ConditionState:
 def _is_settled(
     state: ClusterState, phase: ClusterPhase, progressing: ConditionState, degraded: ConditionState
 ) -> bool:
-    """A request to hibernate keeps the cluster from becoming Ready. That must not hold up the other clusters."""
+    """Whether the cluster is healthy and has no work left, so that a started rollout counts as complete.
+
+    A request to hibernate keeps the cluster from becoming Ready. That must not delay the rollouts of other clusters.
+    """
     if state.desired.is_hibernated:
         return True
     if progressing.reason in (Reason.HIBERNATION_BLOCKED, Reason.HIBERNATION_PENDING):
@@ -77,7 +89,10 @@ def _unfinished_rollout(state: ClusterState, *, is_settled: bool) -> OperatorRol
 def _check_start(
     state: ClusterState, rollout: OperatorRollout, turn: Turn, phase: ClusterPhase
 ) -> ConditionState | None:
-    """Report why the rollout does not start. An approval overrides all but a pause, as the change may be a fix."""
+    """Report why the rollout does not start, or return `None` if it may.
+
+    The approval annotation overrides every reason here except spec.paused, because the upgrade may fix the cluster.
+    """
     cluster = state.observed.cluster
     annotations = cluster.metadata.annotations
     summary = "The operator was upgraded and generates different pods, so the pods must restart."
@@ -109,5 +124,5 @@ def _describe_failure(
     if progressing.status == "False" and progressing.reason != Reason.RECONCILED:
         return progressing.message
     if is_overdue(rollout.started_at, state.observed.at):
-        return f"It started more than {ROLLOUT_TIMEOUT // timedelta(minutes=1)} minutes ago."
+        return f"The rollout started more than {ROLLOUT_TIMEOUT // timedelta(minutes=1)} minutes ago."
     return None

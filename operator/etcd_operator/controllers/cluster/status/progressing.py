@@ -27,7 +27,8 @@ from etcd_operator.core.problem import Problem, sentences
 def progressing_condition(state: ClusterState, findings: Findings, outcome: Outcome) -> ConditionState:
     """Return the result of the first check that applies.
 
-    A rejected write of a supporting object is only appended, because the rollout rules read this condition's reason.
+    A rejected write that does not block the current operation is only appended to the message. It must not change the
+    condition's reason, because `plan.rollout` reads the reason to recognize a rolling restart.
     """
     condition = (
         _check_preconditions(state, findings, outcome)
@@ -106,7 +107,7 @@ def _check_members(state: ClusterState, findings: Findings) -> ConditionState | 
 
 def _check_active_operation(state: ClusterState, findings: Findings, plan: Plan) -> ConditionState | None:
     if (blocker := findings.hibernation_blocker) and not blocker.transient and migration_fences(state):
-        return _stopped(blocker.reason, blocker.message)  # A restart makes no progress behind a fence.
+        return _stopped(blocker.reason, blocker.message)  # No member restarts while a migration blocks writes.
     if not plan.waiting and all(isinstance(step, CommitDatabase) for step in plan.steps):
         return None  # The plan is empty, or only checks whether database space was freed externally.
     if findings.expansion:
@@ -148,7 +149,7 @@ def _describe_plan(plan: Plan) -> str:
 
 
 def _describe_step(step: Step) -> tuple[str, ...]:
-    """Return a step's reason, after the action if the reason does not name it."""
+    """Return a step's reason. For a deletion or a metadata update, a sentence that names the object comes first."""
     match step:
         case Delete():
             return f"Deleting {step.kind} {step.name}.", step.reason

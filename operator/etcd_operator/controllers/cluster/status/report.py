@@ -1,7 +1,7 @@
 """Builds the status of an EtcdCluster and decides whether to write it.
 
-Small changes of the database size do not cause a write (invariant 7). For the same reason, condition
-messages must not contain the current time, size or revision.
+The operator must not write in steady state (invariant 7). Small changes of the database size therefore do not cause a
+status update, and condition messages must not contain the current time, size or revision.
 """
 
 from dataclasses import replace
@@ -203,7 +203,7 @@ def _member_status(state: ClusterState, member: MemberState, findings: Findings,
     leader = state.membership.leader
     reason, message, run = member.unhealthy_reason, member.unhealthy_message, findings.defragmentation.run
     if member.healthy and run and run.current_member and run.current_member.name == member.name:
-        # The request follows this status, and blocks the reconcile that could report it.
+        # Report the defragmentation in advance. The reconcile that sends the request blocks until the request ends.
         reason, message = Reason.DEFRAGMENTING, describe_defragmenting_member(member.name)
     return MemberStatus(
         name=member.name,
@@ -247,7 +247,7 @@ def _bootstrap(state: ClusterState, findings: Findings) -> Bootstrap | None:
     if not desired.bootstrapped:
         return None
     if findings.claims_lack_new_cluster_id:
-        # The claims must record the new cluster ID first, because they outlive all other records.
+        # The claims must record the new cluster ID before the status does, because they outlive the EtcdCluster.
         return state.observed.cluster.status.bootstrap
     at = datetime.fromisoformat(desired.recorded_at) if desired.recorded_at else None
     return Bootstrap(cluster_id=desired.cluster_id, id=desired.bootstrap_id, recorded_at=at)

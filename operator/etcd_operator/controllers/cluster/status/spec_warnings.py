@@ -1,6 +1,6 @@
 """Computes the SpecWarning condition, which reports settings that have no effect or do not fit each other.
 
-These settings are harmless or may be intended, so they block nothing. `find_spec_problems` rejects the others.
+These settings are harmless or may be intended, so they block nothing. `find_spec_problems` rejects invalid settings.
 """
 
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ from etcd_operator.core.problem import sentences
 SIDECAR_START_TIMEOUT = timedelta(minutes=1)
 _CONTAINER_PATH = "spec.podTemplate.spec.containers[etcd]"
 _NO_DEFRAGMENTATION = "spec.defragmentation.automatic is false, or omitted with one member"
-_INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.automatic to true, or remove them."}
+_INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.automatic to true, or remove these fields."}
 
 
 def spec_warning_condition(state: ClusterState) -> ConditionState | None:
@@ -140,7 +140,7 @@ def _inactive_fields(spec: EtcdClusterSpec) -> Iterator[str]:
     for cause, fields in _disabled_features(spec):
         prefixes = tuple(f"spec.{field}." for field in fields)
         if paths := [path for path in customized if f"{path}.".startswith(prefixes)]:
-            advice = _INACTIVE_FIELD_ADVICE.get(cause, "Remove them.")
+            advice = _INACTIVE_FIELD_ADVICE.get(cause, "Remove these fields from the spec.")
             yield f"These fields have no effect while {cause}: {', '.join(paths)}. {advice}"
 
 
@@ -173,7 +173,7 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
 
 
 def _unused_downgrade_consent(state: ClusterState) -> Iterator[str]:
-    """Report consent that is not in use. It would let a reverted manifest start a downgrade later."""
+    """Report an unused spec.allowDowngradeTo. If it stays set, reverting spec.version could start a downgrade."""
     spec = state.observed.cluster.spec
     allowed = spec.allow_downgrade_to
     if allowed is None:
@@ -194,7 +194,7 @@ def _ignored_env_sources(spec: EtcdClusterSpec) -> Iterator[str]:
     if any(ENVIRONMENT_PREFIX.startswith(prefix) or prefix.startswith(ENVIRONMENT_PREFIX) for prefix in prefixes):
         yield (
             f"etcd ignores all {ENVIRONMENT_PREFIX}* settings from {_CONTAINER_PATH}.envFrom, because it reads a "
-            "configuration file. Use spec.options for them, and list other variables in env."
+            "configuration file. Set etcd's options in spec.options, and list other variables in env."
         )
 
 

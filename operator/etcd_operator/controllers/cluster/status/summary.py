@@ -97,7 +97,7 @@ def _summarize_available(state: ClusterState, progressing: ConditionState, degra
     phase: ClusterPhase = "Creating" if previous.phase == "Creating" else "Updating"
     if previous.phase == "Resuming" and progressing.reason in (Reason.RECONCILING, Reason.RECONCILED):
         phase = "Resuming"  # The proxies become ready after the members.
-    # Routine work, such as renewing a certificate, does not interrupt the readiness of the same generation.
+    # A Ready cluster stays Ready during routine work, such as renewing a certificate, unless its spec has changed.
     was_ready = previous.phase == "Ready" and previous.observed_generation == state.observed.cluster.metadata.generation
     if was_ready and _is_routine_defragmentation(state, progressing):
         note = "The cluster matches its spec. A defragmentation is in progress."
@@ -110,7 +110,7 @@ def _summarize_available(state: ClusterState, progressing: ConditionState, degra
 
 
 def _is_routine_defragmentation(state: ClusterState, progressing: ConditionState) -> bool:
-    """Whether a defragmentation is running or waits for its last pod, while the other members serve the clients."""
+    """Whether a defragmentation is running, or has just ended and left one pod unready, while a quorum remains."""
     members = state.membership.members
     if len(members) < MIN_MEMBERS_FOR_ROUTINE_DEFRAGMENTATION:
         return False

@@ -1,4 +1,9 @@
-"""The phase Aborting, which returns the source and the target to their previous state, independently of each other."""
+"""The phase Aborting, which returns the source and the target to their previous state, independently of each other.
+
+A cutover blocks writes to both clusters with a fence, which is an etcd alarm (`core.etcd.fence`). The abort runs a lift
+pod, which disarms (lifts) the source's fence. It also removes the copy of the source's data from the target
+EtcdCluster, and disarms the target's fence. `controllers.migration` defines the other terms.
+"""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -39,7 +44,7 @@ from etcd_operator.core.migration.protocol import LiftTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: A lift is repeated at this interval while it fails, or while the copy pod could still set the fence.
+#: A new lift pod starts at this interval while the previous ones fail, or while the copy pod could still set the fence.
 LIFT_INTERVAL = timedelta(seconds=10)
 #: An unfinished lift pod is replaced at this age, because its node may have failed.
 LIFT_TIMEOUT = timedelta(seconds=60)
@@ -50,10 +55,11 @@ _OTHER_ALARM_HINT = (
     "The operator retries. The source has another alarm, which `etcdctl alarm disarm` would also clear. Check "
     "`etcdctl alarm list` before you lift the fence yourself."
 )
+_REPAIR_HINT = "Repair the EtcdCluster, or delete it and its PersistentVolumeClaims."
 
 
 def plan_aborting(observed: Observation) -> Plan:
-    """Lift the source's fence, and return the target to empty and open."""
+    """Let the source accept writes again, and leave the target empty and without a fence."""
     unreadable = find_unreadable_object(observed)
     if observed.status.opened_at:
         steps = (*delete_pods(observed), *_delete_restore(observed.restore))  # This withdraws a pending rollback.
@@ -63,7 +69,7 @@ def plan_aborting(observed: Observation) -> Plan:
     source = _lift_source(observed)
     if source and source.changes:
         return source
-    if unreadable:  # Only the lift is safe without the other objects.
+    if unreadable:  # While an object is unreadable, the only safe action is to lift the source's fence.
         return replace(source, problem=source.problem or unreadable) if source else Plan(problem=unreadable)
     target = _reset_target(observed)
     cleanup = delete_binding(observed)
@@ -89,10 +95,14 @@ def _finish(observed: Observation) -> Plan:
 
 
 def _keep_open_target(observed: Observation) -> Plan:
-    """Stop the abort. A lift would let both accept writes, and a rollback would discard those of the target."""
+    """Stop the abort, because someone has disarmed the fence of a target that has the copy.
+
+    Lifting the source's fence would let both clusters accept writes. A rollback would discard the target's new writes.
+    """
     message = (
-        f"Someone opened EtcdCluster {observed.cluster_name} while the cutover was being aborted. Both it and the "
-        "source may accept writes, and the operator changes neither. Decide which one to keep, and stop the other."
+        f"Someone disarmed the alarm that blocked writes to EtcdCluster {observed.cluster_name} while the cutover was "
+        "being aborted. Both that cluster and the source may accept writes, and the operator changes neither. Decide "
+        "which one to keep, and stop the other."
     )
     cause = Finding(reason=MigrationReason.OPENED_BY_HAND, message=message)
     return enter("Aborting", opened_at=observed.at, attempt=observed.attempt.model_copy(update={"abort": cause}))
@@ -105,7 +115,10 @@ def running_copy_pod(observed: Observation) -> Pod | None:
 
 
 def _lift_source(observed: Observation) -> Plan | None:
-    """Lift the fence at once, and again after the copy pod has stopped. Return None when that is recorded."""
+    """Lift the source's fence at once, and again after the copy pod has stopped.
+
+    Returns None if the source was never fenced, or once `attempt.lifted_at` records the final success.
+    """
     attempt, copy_pod = observed.attempt, running_copy_pod(observed)
     if attempt.copy_started_at is None or attempt.lifted_at:
         return None
@@ -165,7 +178,7 @@ def _find_stuck_copy_pod(observed: Observation, pod: Pod | None) -> Problem | No
 
 
 def _reset_target(observed: Observation) -> Plan | None:
-    """Withdraw or roll back the restore, and open the empty target. Return None when nothing is left to do."""
+    """Withdraw or roll back the restore, then disarm the empty target's fence. Return None when that is done."""
     cluster, restore, progress = observed.cluster, observed.restore, observed.progress
     waiting = Plan(waiting=f"Returning EtcdCluster {observed.cluster_name} to its empty state.")
     if cluster and observed.has_loaded_copy and not observed.has_rolled_back and not _is_superseded(observed):
@@ -173,7 +186,8 @@ def _reset_target(observed: Observation) -> Plan | None:
     if progress and observed.has_rolled_back and progress.phase in ("RollingBack", "Starting"):
         return waiting
     if restore:
-        # The members may switch to the copy before the request is withdrawn. The branch above then takes over.
+        # The members may still switch to the copy before the request is withdrawn. A later reconcile then rolls the
+        # restore back.
         return replace(waiting, steps=_delete_restore(restore))
     if cluster is None or observed.attempt.target_cluster_id is None:
         return None
@@ -182,16 +196,17 @@ def _reset_target(observed: Observation) -> Plan | None:
     if is_requested or (progress and progress.phase in ("Staging", "Stopping", "Starting")):
         return waiting
     if observed.target is None:
+        if problem := _find_pause_or_hibernation(observed):
+            return replace(waiting, problem=problem)
         # Members that were stopping for the restore need a moment to start again.
         degraded = find_condition(cluster.status.conditions, "Degraded")
-        is_stuck = cluster.status.is_down_for_hibernation or (degraded is not None and degraded.status == "True")
-        if is_stuck:
+        if degraded is not None and degraded.status == "True":
             return replace(waiting, problem=_not_reset(observed, observed.target_error))
         return Plan(waiting=sentences(waiting.waiting, observed.target_error))
     if not observed.is_target_fenced:
         return None
     if observed.target.cluster_id != observed.attempt.target_cluster_id:
-        return replace(waiting, problem=_not_reset(observed, "It is fenced and may have the copy"))
+        return replace(waiting, problem=_not_reset(observed, "It is fenced and may have the source's data"))
     return replace(waiting, steps=(OpenTarget(observed.target.endpoint, observed.fence),))
 
 
@@ -208,7 +223,8 @@ def _roll_back(observed: Observation) -> tuple[Step, ...]:
     """Request the rollback, which removes the fence together with the copy."""
     restore = observed.restore
     if restore is None:
-        # The target's history has the request, so a recreated EtcdRestore is skipped. It can then be rolled back.
+        # A rollback is requested on the EtcdRestore, so a deleted one is recreated. The target does not restore again,
+        # because its history already has this request.
         return (Create(observed.builder.restore(observed.attempt)),)
     if restore.spec.rollback or restore.metadata.deletion_timestamp or restore.status.phase in (None, "Pending"):
         return ()
@@ -217,8 +233,8 @@ def _roll_back(observed: Observation) -> tuple[Step, ...]:
 
 def _find_rollback_problem(observed: Observation) -> Problem | None:
     restore, progress = observed.restore, observed.progress
-    if observed.cluster and observed.cluster.spec.paused:
-        return _not_reset(observed, "It is paused")
+    if problem := _find_pause_or_hibernation(observed):
+        return problem
     if progress and progress.phase == "RollingBack" and progress.error:
         return _not_reset(observed, progress.error)
     if restore and any(item.reason == RestoreReason.CANNOT_ROLL_BACK for item in restore.status.conditions):
@@ -227,10 +243,21 @@ def _find_rollback_problem(observed: Observation) -> Problem | None:
     return None
 
 
-def _not_reset(observed: Observation, cause: str) -> Problem:
+def _find_pause_or_hibernation(observed: Observation) -> Problem | None:
+    """Return the problem of a target that needs no repair, only a change of its spec."""
+    cluster = observed.cluster
+    if cluster and cluster.spec.paused:
+        return _not_reset(observed, "It is paused", action="Set its spec.paused to false.")
+    if cluster and cluster.spec.hibernation != "Disabled" and cluster.status.is_down_for_hibernation:
+        return _not_reset(observed, "It is hibernated", action="Set its spec.hibernation to Disabled.")
+    return None
+
+
+def _not_reset(observed: Observation, cause: str, *, action: str = _REPAIR_HINT) -> Problem:
     message = sentences(
         f"EtcdCluster {observed.cluster_name} cannot be returned to its empty state",
         cause,
-        "Repair it, or delete it and its PersistentVolumeClaims. Do not disarm its alarm.",
+        action,
+        "Do not disarm its alarm.",
     )
     return Problem(reason=MigrationReason.TARGET_NOT_RESET, message=message)

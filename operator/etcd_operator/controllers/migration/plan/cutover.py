@@ -1,4 +1,9 @@
-"""The phases Copying, Restoring and Verifying, in which the source is fenced and any failure aborts the cutover."""
+"""The phases Copying, Restoring and Verifying, in which the source is fenced and any failure aborts the cutover.
+
+A fence is an etcd alarm that blocks writes (`core.etcd.fence`). A helper pod fences the source etcd and saves its
+snapshot. An EtcdRestore loads the snapshot into the target EtcdCluster, and a second pod verifies that this copy equals
+the source. `controllers.migration` defines the other terms.
+"""
 
 from dataclasses import replace
 
@@ -42,7 +47,7 @@ def enforce_deadline(observed: Observation, plan: Plan) -> Plan:
         return plan
     message = (
         f"The cutover was still in the phase {observed.status.phase} when spec.fenceTimeout "
-        f"({observed.migration.spec.fence_timeout}) expired. Increase it before you try again."
+        f"({observed.migration.spec.fence_timeout}) expired. Increase the timeout before you try again."
     )
     return abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.problem.message if plan.problem else "")
 
@@ -119,7 +124,10 @@ def _copy_task(observed: Observation) -> CopyTask:
 
 
 def describe_restore_failure(observed: Observation) -> str:
-    """Return why the target does not get or keep the copy, or "". Its own report outlasts a deleted EtcdRestore."""
+    """Return why the target did not receive or keep the copy, or "".
+
+    The target's status is checked too, because it still reports the restore after the EtcdRestore was deleted.
+    """
     restore, progress = observed.restore, observed.progress
     name = attempt_name(observed.migration, observed.attempt)
     if observed.has_rolled_back or (restore and restore.spec.rollback):
@@ -159,12 +167,17 @@ def _plan_restoring(observed: Observation) -> Plan:
 
 
 def _confirm(observed: Observation, comparison: Comparison) -> Plan | None:
-    """Return None if the target may open: there is a proof, and every node agent has answered after it."""
+    """Return what to wait for before the target may accept writes, or None if nothing is missing.
+
+    The verification must have succeeded, and the target must respond with the verified cluster ID. For kubeadm, every
+    node agent must also have confirmed since then that it sees the source's fence.
+    """
     plan = Plan(steps=comparison.steps, problem=comparison.problem)
     if comparison.proof is None:
         return plan
     if observed.migration.spec.kubeadm:
-        probe = int(digest({"pod": comparison.proof_pod})[:7], 16) + 1  # 0 would not check the fence.
+        # Each verification gives a new number, which requests a new confirmation. 0 would skip the fence check.
+        probe = int(digest({"pod": comparison.proof_pod})[:7], 16) + 1
         instructions = standby_instructions(observed, observed.source.cluster_id).model_copy(update={"probe": probe})
         steps = instruct_binding(observed, instructions)
         if steps or observed.binding_readiness is None:

@@ -1,4 +1,9 @@
-"""The blockers, warnings and downtime estimate that follow from the target and from the facts about the source."""
+"""Computes the blockers, the warnings and the downtime estimate of a migration.
+
+The inputs are the target EtcdCluster and the facts that the check pod measured on the source etcd. A blocker prevents
+the cutover, which is the copying of the data while an etcd alarm (the fence) blocks writes. A warning does not prevent
+it.
+"""
 
 import math
 from collections.abc import Iterator
@@ -62,7 +67,7 @@ def _required_keys(field: str, keys: frozenset[str]) -> set[str]:
 
 
 def find_target_blockers(observed: Observation) -> Iterator[Problem]:
-    """Yield the reasons why the target cannot receive any source."""
+    """Yield the problems of the target that block a migration from any source."""
     cluster, name = observed.cluster, observed.cluster_name
     for conflict in observed.name_conflicts:
         message = f"{conflict} exists and belongs to something else. Give this EtcdMigration another name."
@@ -111,7 +116,7 @@ def _describe_unready_target(observed: Observation, cluster: EtcdCluster) -> str
 
 
 def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Problem]:
-    """Yield the reasons why the target cannot receive this source."""
+    """Yield the mismatches between the target and this source: version, size and authentication."""
     name = cluster.metadata.name
     version = cluster.status.version or cluster.spec.version
     if version_problem(facts.version, version):
@@ -150,8 +155,8 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
     """Yield the risks of a cutover."""
     spec = observed.migration.spec
     message = (
-        "A fenced member fails /health and /readyz. A liveness probe on these paths restarts it, which can abort the "
-        "cutover. Use /livez or /health?exclude=CORRUPT, or remove the probe."
+        "While the cutover blocks writes, the source's members fail /health and /readyz. A liveness probe on these "
+        "paths restarts them, which can abort the cutover. Use /livez or /health?exclude=CORRUPT, or remove the probe."
     )
     yield _problem(MigrationReason.HEALTH_PROBES, message)
     clients = "any clients other than the API servers" if spec.kubeadm else "all clients"
@@ -184,7 +189,7 @@ def estimate_downtime(observed: Observation, facts: SourceFacts) -> Duration:
     seconds = FIXED_DOWNTIME_SECONDS + facts.size_bytes / COPY_BYTES_PER_SECOND + facts.read_seconds
     if observed.migration.spec.kubeadm:
         seconds += API_SERVER_RESTART_SECONDS
-    # The source's answers determine the result, and it must remain a valid duration.
+    # The inputs come from the untrusted source, so the result is limited to one day to remain a valid duration.
     seconds = seconds if 0 < seconds < 86_400 else 86_400
     minutes, rest = divmod(5 * math.ceil(seconds / 5), 60)
     return Duration(f"{minutes}m{rest}s" if minutes else f"{rest}s")

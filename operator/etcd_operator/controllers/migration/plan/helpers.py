@@ -1,4 +1,9 @@
-"""Starts and deletes the helper pods, and instructs the ApiServerBinding. Several phases share these steps."""
+"""Steps that several phases of a migration share: managing the helper pods and the ApiServerBinding.
+
+A migration of a kubeadm cluster creates a binding and controls it through the binding's `spec.migration`, here called
+the instructions. The binding runs an agent on each control plane node, which points the API server to the target
+EtcdCluster after the data was copied. `controllers.migration` defines the other terms.
+"""
 
 from collections.abc import Iterable
 
@@ -26,8 +31,12 @@ from etcd_operator.core.problem import Problem, sentences
 
 
 def pod_name(observed: Observation, purpose: Purpose) -> str:
-    """Return the name for a new pod. A pod that is stuck on a failed node must not delay its replacement."""
-    # A repeated request must not start a second copy pod, because both would write the same file.
+    """Return the name for a new pod.
+
+    The suffix is random, so that a pod that is stuck on a failed node does not block the name of its replacement.
+    """
+    # The copy pod has a fixed name instead. A repeated request must not start a second one, because both would write
+    # the same file.
     suffix = observed.attempt.id if purpose is Purpose.MIGRATION_COPY else observed.fresh_id
     return f"{observed.migration.metadata.name}-{purpose.removeprefix('migration-')}-{suffix}"
 
@@ -36,7 +45,7 @@ def start_pod(observed: Observation, task: MigrationTask, task_id: str) -> tuple
     """Create the pod for a task, after the NetworkPolicy that it may need."""
     builder = observed.builder
     create = Create(builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id))
-    # Without the target's settings, the existing policy stays as it is.
+    # The unreadable object may be the target, whose spec defines the policy. The existing policy is then kept.
     policy = None if observed.unreadable else builder.policy()
     if policy is None or (observed.policy and observed.policy.annotations.get(DIGEST) == digest(policy)):
         return (create,)
@@ -68,7 +77,7 @@ def abort_reason(failure: Failed, default: str) -> str:
 
 
 def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
-    """Return why an unfinished pod makes no progress. A new pod may only be waiting for its volume."""
+    """Return why an unfinished pod does not start. A new pod gets a grace period, in which its volume can be bound."""
     if has_finished(pod) or pod.age(observed.at) <= WARNING_GRACE_PERIOD:
         return None
     cause = describe_start_problem(pod, observed.pod_warnings, observed.at)
@@ -84,7 +93,10 @@ def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
 
 
 def standby_instructions(observed: Observation, source_cluster_id: str) -> BindingMigration:
-    """Return the instructions that keep the node agents of this attempt waiting, without a new probe."""
+    """Return the instructions that make the binding start the node agents and keep them waiting for the cutover.
+
+    `probe` keeps its current value, because a change would ask every agent to confirm again that it is ready.
+    """
     current = observed.binding.spec.migration if observed.binding else None
     return BindingMigration(
         name=observed.migration.metadata.name,
@@ -96,7 +108,10 @@ def standby_instructions(observed: Observation, source_cluster_id: str) -> Bindi
 
 
 def instruct_binding(observed: Observation, instructions: BindingMigration) -> tuple[Step, ...]:
-    """Return the steps after which the binding has these instructions. Its status is outdated until there are none."""
+    """Return the steps that create or patch the binding so that it has these instructions.
+
+    If any step is returned, the binding's status does not reflect the instructions yet.
+    """
     binding = observed.binding
     if binding is None:
         return (Create(observed.builder.binding(instructions)),)
@@ -118,6 +133,6 @@ def is_binding_outdated(observed: Observation) -> bool:
 
 
 def delete_binding(observed: Observation) -> tuple[Step, ...]:
-    """Delete the binding, unless it has become a normal one."""
+    """Delete the binding, unless its `spec.migration` was removed. Running API servers then depend on it."""
     binding = observed.binding
     return delete_resource(binding.kind, binding.metadata) if binding and binding.spec.migration else ()

@@ -1,4 +1,9 @@
-"""Runs the checks, before a cutover and again at its start. They change neither the source nor the control plane."""
+"""Checks whether a migration can succeed. The checks change neither the source etcd nor the control plane.
+
+A check pod inspects the source, and the operator inspects the target EtcdCluster. For kubeadm, an ApiServerBinding
+inspects the control plane. The checks run until the user requests the cutover (the copying of the data while writes are
+blocked), and once more when it starts. `controllers.migration` defines the other terms.
+"""
 
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -35,8 +40,8 @@ from etcd_operator.core.migration.protocol import CheckReason, CheckResult, Chec
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: A check reads every key name, so it is repeated rarely. A failed one is repeated after a quarter of the time for
-#: which the migration has been blocked, within these bounds.
+#: A check reads every key name, so a successful one is repeated only at the maximum interval. A failed one is repeated
+#: after a quarter of the time for which the migration has been blocked, within these bounds.
 MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL = timedelta(seconds=30), timedelta(minutes=30)
 #: The length of an attempt's ID, which must fit into the name of an EtcdRestore.
 _ATTEMPT_ID_CHARS = 8
@@ -74,7 +79,10 @@ def plan_preflight(observed: Observation) -> Plan:
 
 
 def _refuse_cutover() -> Plan:
-    """Do nothing at all. The object may have lost its status, and with it the record of a cutover (invariant 12)."""
+    """Block a migration whose `spec.cutover` was true from the start, and change nothing else.
+
+    The object may have lost its status, and with it the record of an earlier cutover, which must not run twice.
+    """
     message = (
         "No cutover starts, because spec.cutover was already true when the operator first saw this object. It may be "
         "a copy of an earlier migration. To migrate, set spec.cutover to false, and to true after the checks pass."
@@ -84,7 +92,11 @@ def _refuse_cutover() -> Plan:
 
 
 def start_cutover(observed: Observation) -> Plan:
-    """Begin a new attempt. A blocker aborts it, because a cutover must not start unattended when the blocker ends."""
+    """Begin a new cutover attempt.
+
+    A lasting blocker aborts the attempt instead of delaying it. Otherwise, the downtime could start unattended whenever
+    the blocker is resolved.
+    """
     attempt_id = observed.fresh_id[-_ATTEMPT_ID_CHARS:]
     attempt = Attempt(
         id=attempt_id,
@@ -96,7 +108,10 @@ def start_cutover(observed: Observation) -> Plan:
 
 
 def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:
-    """Return the steps that keep the binding in stage Check, and what its check waits for, or ""."""
+    """Have the binding check the control plane.
+
+    Returns the steps that keep the binding in stage Check, and a message that says what to wait for, or "".
+    """
     binding, name = observed.binding, observed.migration.metadata.name
     waiting = f"Waiting for ApiServerBinding {name} to check the control plane."
     if is_binding_outdated(observed) or (binding and binding.metadata.deletion_timestamp):
@@ -134,7 +149,7 @@ def run_checks(observed: Observation) -> Preflight:
     steps = delete_pods(observed, keep=(*finished, *running))
     if running and (problem := find_start_problem(observed, running[0])):
         blockers.append(replace(problem, transient=True))
-    # The pod also tries to reach the target, which proves nothing while that is not ready.
+    # The check pod also connects to the target, so it would report a misleading error while the target is not ready.
     can_start = not running and all(blocker.reason != MigrationReason.TARGET_NOT_READY for blocker in blockers)
     if can_start and (not finished or _is_due(observed, finished[0], preflight)):
         own_pod = f"{observed.migration.metadata.namespace}/{pod_name(observed, Purpose.MIGRATION_CHECK)}"
@@ -143,7 +158,7 @@ def run_checks(observed: Observation) -> Preflight:
 
 
 def _check_task(observed: Observation) -> CheckTask | None:
-    """Return the task, or None until the IDs that it compares are known."""
+    """Return the check pod's task, or None until the IDs of the target and of the kubeadm cluster are known."""
     migration, cluster = observed.migration, observed.cluster
     if cluster is None or cluster.status.cluster_id is None or not observed.member_urls:
         return None
@@ -161,7 +176,7 @@ def _check_task(observed: Observation) -> CheckTask | None:
 
 
 def _check_task_id(observed: Observation, task: CheckTask) -> str:
-    """Identify everything that can change the result. Each attempt gets its own check."""
+    """Hash everything that can change the check's result. Each cutover attempt gets its own check."""
     inputs = {
         "task": repr(task),
         "attempt": observed.status.attempt.id if observed.status.attempt else "",

@@ -1,4 +1,8 @@
-"""The phase Preparing, which does everything that is possible while the source still accepts writes."""
+"""The phase Preparing, which does every part of a cutover that is possible while the source still accepts writes.
+
+Its last step fences the empty target EtcdCluster, so that no client can write to it before the source's data arrives. A
+fence is an etcd alarm that blocks writes (`core.etcd.fence`). `controllers.migration` defines the other terms.
+"""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -11,12 +15,12 @@ from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.kube.names import INHERITED_SETTINGS
 from etcd_operator.core.migration.reasons import MigrationReason
 
-#: Also limits the age of the check on which the source is fenced.
+#: The time limit of this phase. It also limits how old the check of the source can be when the source is fenced.
 PREPARE_TIMEOUT = timedelta(minutes=10)
 
 
 def plan_preparing(observed: Observation) -> Plan:
-    """Check again, start the node agents, create the claim, and fence the target."""
+    """Check again, create the snapshot's claim, start the node agents, and fence the target."""
     preflight = run_checks(observed)
     plan = _find_blocker(observed, preflight) or _prepare(observed, preflight)
     if observed.at >= observed.attempt.started_at + PREPARE_TIMEOUT and plan.changes.get("phase") != "Aborting":
@@ -65,7 +69,10 @@ def _prepare(observed: Observation, preflight: Preflight) -> Plan:
 
 
 def _record_settings(observed: Observation) -> Plan | None:
-    """Store the helper settings, which the pod that lifts the fence needs even if the target is deleted."""
+    """Copy the target's helper pod settings to an annotation on the migration.
+
+    An abort needs them for the pod that disarms the source's fence, even if the target was deleted.
+    """
     assert observed.cluster is not None
     migration, settings = observed.migration, inherited_settings_annotation(observed.cluster.spec)
     if migration.metadata.annotations.get(INHERITED_SETTINGS) == settings:
@@ -75,7 +82,7 @@ def _record_settings(observed: Observation) -> Plan | None:
 
 
 def _start_node_agents(observed: Observation, source_cluster_id: str) -> Plan | None:
-    """Wait until an agent runs on every node. A fenced control plane cannot start pods."""
+    """Wait until an agent runs on every control plane node. Kubernetes cannot start pods once its etcd is fenced."""
     if observed.migration.spec.kubeadm is None:
         return None
     steps = instruct_binding(observed, standby_instructions(observed, source_cluster_id))
@@ -86,7 +93,7 @@ def _start_node_agents(observed: Observation, source_cluster_id: str) -> Plan | 
 
 
 def _fence_target(observed: Observation) -> Plan:
-    """Fence the target, and continue if it is still empty behind the fence."""
+    """Fence the target, then enter Copying. By then, the checks have found the fenced target still empty."""
     assert observed.cluster is not None
     assert observed.target is not None
     attempt = observed.attempt

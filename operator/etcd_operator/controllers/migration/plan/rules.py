@@ -1,7 +1,12 @@
 """The state machine of an EtcdMigration.
 
-Each phase is recorded before its work starts, with the resource version as a precondition. Opening the target needs the
-record Switching, and lifting the source's fence needs the record Aborting, so only one of them can happen.
+A cutover blocks writes to the source etcd and to the target EtcdCluster with a fence, which is an etcd alarm. The
+operator must never disarm both fences while the target has the source's data. `controllers.migration` defines the other
+terms.
+
+Each phase is written to the status before its work starts, with the resource version as a precondition. The copied data
+accepts writes only after the status says Switching, and the source only after it says Aborting. Two competing decisions
+therefore cannot both take effect.
 """
 
 from dataclasses import replace
@@ -52,7 +57,7 @@ def _plan_phase(observed: Observation) -> Plan:
         case "Completed":
             return plan_completed(observed)
         case "Aborting" | "Aborted" if observed.attempt.lifted_at and running_copy_pod(observed):
-            # A request to create the pod took effect late.
+            # A delayed request has created the copy pod, which can fence the source again.
             return enter("Aborting", attempt=observed.attempt.model_copy(update={"lifted_at": None}))
         case "Aborting":
             return plan_aborting(observed)
@@ -63,7 +68,7 @@ def _plan_phase(observed: Observation) -> Plan:
 
 
 def _stop_cutover(observed: Observation) -> Plan | None:
-    """Follow the user, who can cancel the cutover, or take the decision away by opening the target."""
+    """React to a user who has canceled the cutover, or has forced it by disarming the fence on the copied data."""
     if observed.is_copy_open:
         return enter("Switching", opened_at=observed.at)
     if observed.is_terminating:
@@ -92,7 +97,10 @@ def _needs_finalizer(observed: Observation) -> bool:
 
 
 def _update_finalizer(observed: Observation) -> tuple[Step, ...]:
-    """Add or remove the finalizer. After a rejection, the phase reports it or aborts."""
+    """Add or remove the finalizer.
+
+    This is skipped after the API server has rejected a request, so that the phase can report the rejection or abort.
+    """
     if observed.is_terminating or observed.rejection:
         return ()
     return _set_finalizer(observed.migration, wanted=_needs_finalizer(observed))
@@ -109,7 +117,10 @@ def _set_finalizer(migration: EtcdMigration, *, wanted: bool) -> tuple[Step, ...
 
 
 def _delays_deletion(observed: Observation) -> bool:
-    """Whether a cutover must end first. After the commit, it cannot if the objects that it needs are deleted too."""
+    """Whether the deletion of the migration must wait until the cutover has ended.
+
+    In the phase Switching, it does not wait if the target or the binding that the next step needs is gone.
+    """
     if observed.status.phase != "Switching":
         return observed.status.phase in ACTIVE_PHASES
     return observed.binding is not None if observed.status.opened_at else observed.cluster is not None

@@ -43,12 +43,16 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class FenceTarget:
+    """Raise the alarm that blocks writes to the target EtcdCluster (`core.etcd.fence`)."""
+
     endpoint: Endpoint
     fence: Alarm
 
 
 @dataclass(frozen=True, slots=True)
 class OpenTarget:
+    """Disarm the alarm that blocks writes to the target EtcdCluster."""
+
     endpoint: Endpoint
     fence: Alarm
 
@@ -76,12 +80,12 @@ class Plan:
 
 
 def enter(phase: MigrationPhase, **changes: Any) -> Plan:
-    """Record a phase. Its work starts in the next reconcile, which reads the record back."""
+    """Write a phase to the status. Its work starts in the next reconcile, which reads the status back."""
     return Plan(changes={"phase": phase, **changes}, requeue_after=0.0)
 
 
 def abort(observed: Observation, reason: str, *messages: str) -> Plan:
-    """Give up the cutover."""
+    """Enter the phase Aborting, and record the cause."""
     cause = Finding(reason=reason, message=sentences(*messages))
     return enter("Aborting", attempt=observed.attempt.model_copy(update={"abort": cause}))
 

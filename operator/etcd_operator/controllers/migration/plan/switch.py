@@ -1,4 +1,9 @@
-"""The phases Switching and Completed. The source's fence is lifted only if the target provably never opened."""
+"""The phases Switching and Completed, in which the target EtcdCluster takes over from the source etcd.
+
+Both clusters start with a fence, which is an etcd alarm that blocks writes. Switching opens the target, which means
+that it disarms the target's fence. It aborts only if the target is still fenced, because the target may otherwise have
+writes that the source lacks. `controllers.migration` defines the other terms.
+"""
 
 from datetime import timedelta
 
@@ -21,7 +26,7 @@ _MANUAL_LIFT_HINT = (
 
 
 def plan_switching(observed: Observation) -> Plan:
-    """Open the target, then wait for the API servers."""
+    """Let the target accept writes, then wait until the API servers of a kubeadm cluster use it."""
     if observed.status.opened_at:
         return _hand_over_binding(observed) or enter("Completed")
     if observed.is_copy_open:
@@ -40,7 +45,10 @@ def plan_switching(observed: Observation) -> Plan:
         return abort(observed, comparison.failure.reason, comparison.failure.message)
     proof = comparison.proof
     if proof is None or proof.cluster_id != observed.target.cluster_id:
-        waiting = "Verifying again, because the last result is too old."
+        waiting = (
+            "Verifying again that the target matches the source, because the last result has expired or the target's "
+            "cluster ID has changed."
+        )
         return Plan(steps=comparison.steps, waiting=waiting, problem=comparison.repeated_error or comparison.problem)
     if proof.cluster_id != observed.copy_cluster_id:
         return enter("Switching", verification=proof)  # A quorum recovery has changed the ID.
@@ -52,7 +60,10 @@ def _blocked(*messages: str) -> Plan:
 
 
 def _hand_over_binding(observed: Observation) -> Plan | None:
-    """Turn the binding into a normal one after its API servers have switched. Return None once it is Bound."""
+    """Remove `spec.migration` from the binding after its API servers have switched to the target.
+
+    The binding then manages them like any other binding. Returns None once it is Bound, or if none is needed.
+    """
     binding, name = observed.binding, observed.migration.metadata.name
     if observed.migration.spec.kubeadm is None:
         return None
@@ -78,5 +89,5 @@ def _hand_over_binding(observed: Observation) -> Plan | None:
 
 
 def plan_completed(observed: Observation) -> Plan:
-    """Delete the pods. The lease pod ends by itself when the clients have moved."""
+    """Delete the helper pods, except for a running pod that renews leases. That pod ends by itself."""
     return Plan(steps=delete_pods(observed, keep=(pod for pod in lease_pods(observed) if not has_finished(pod))))

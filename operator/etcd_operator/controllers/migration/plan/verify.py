@@ -1,4 +1,9 @@
-"""Runs the pod that proves that the target equals the source, and the pod that keeps the leases alive."""
+"""Runs the pod that verifies that the target equals the source, and the pod that keeps the leases alive.
+
+The result of a successful verify pod is called a proof. The operator lets the target EtcdCluster accept writes only
+with a recent proof. Until then, an etcd alarm (the fence) blocks writes to both clusters. `controllers.migration`
+defines the other terms.
+"""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -23,7 +28,7 @@ from etcd_operator.core.migration.protocol import LeasesTask, VerifyResult, Veri
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: An older proof is not used, because the user may have lifted the source's fence while the operator was down.
+#: An older proof is not used, because the user may have disarmed the source's fence while the operator was down.
 MAX_PROOF_AGE = timedelta(seconds=30)
 #: After this many retryable failures, a cutover is aborted. In the phase Switching, the retries slow down instead.
 MAX_VERIFY_FAILURES = 3
@@ -35,8 +40,8 @@ class Comparison:
     """The state of the verification.
 
     Attributes:
-        proof: A result that is recent enough to open the target. `proof_pod` is the UID of its pod.
-        failure: Why the target must not open.
+        proof: A successful result that is at most `MAX_PROOF_AGE` old. `proof_pod` is the UID of its pod.
+        failure: An error that a retry cannot fix. The cutover must be aborted.
         repeated_error: Set if the last `MAX_VERIFY_FAILURES` pods failed, although a retry could succeed.
         problem: Why the current pod does not start.
     """
@@ -53,7 +58,7 @@ def compare(observed: Observation, *, needs_proof: bool) -> Comparison:
     """Keep the verification running, and delete the pods of earlier phases.
 
     Args:
-        needs_proof: Whether to replace a proof that is too old. Before the restore has completed, nothing can use it.
+        needs_proof: Whether to verify again if the last proof is too old. That is useless until the restore completes.
     """
     pods = active_pods(observed, Purpose.MIGRATION_VERIFY, observed.attempt.id)
     kept = pods[-MAX_VERIFY_FAILURES:]

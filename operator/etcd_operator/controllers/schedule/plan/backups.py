@@ -1,7 +1,7 @@
 """Builds and parses the EtcdBackups of a schedule.
 
-A backup's name is the schedule's name plus the scheduled time in UTC. Starting a run twice therefore causes a name
-conflict, and no other record of the run is needed.
+A backup's name is the schedule's name plus the scheduled time in UTC. A second backup for the same time therefore
+causes a name conflict, so the operator needs no other record to prevent duplicates.
 """
 
 import re
@@ -19,7 +19,7 @@ from etcd_operator.core.kube.names import GROUP, REPLACES_ANNOTATION, Manifest
 
 _TIME_FORMAT = "%Y%m%d-%H%M"
 _NAME_PATTERN = re.compile(r"(.+)-(\d{8}-\d{4})")
-#: Bounds the memory of a record. Anyone who can edit a backup can set the annotation.
+#: Limits the names read from `REPLACES_ANNOTATION` to bound memory use. Anyone who can edit a backup can set it.
 _MAX_REPLACED_BACKUPS = 100
 
 

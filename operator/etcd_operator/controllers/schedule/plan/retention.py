@@ -1,5 +1,7 @@
 """Decides which backups of a schedule have expired.
 
+A good backup is complete and verified (see `BackupRecord`).
+
 A backup ages only while newer backups succeed. Nothing expires while backups fail or the operator is down, and the
 first success afterward does not expire all older backups at once. A clock that jumps by years deletes nothing.
 """
@@ -21,7 +23,7 @@ def expired_backups(
     a clock was wrong or etcd lost writes. Grouping by cluster ID protects against an EtcdCluster that was deleted by
     mistake and recreated: its empty backups would otherwise displace all useful ones.
 
-    A backup taken without a quorum displaces no other backup, because its member may have been days behind.
+    A backup taken without a quorum causes no other backup to expire, because its member may have been days behind.
     """
     if retention is None:
         return ()
@@ -33,7 +35,8 @@ def expired_backups(
         for group in (good, confirmed, by_revision)
         for record in {record.cluster_id: record for record in group}.values()
     }
-    # A failed lookup says nothing about the stored data, which may be the last good backup of an earlier etcd.
+    # Keep a recreated EtcdBackup whose stored data could not be found or verified. That data may still be the last good
+    # backup of an earlier etcd cluster.
     protected_names |= {backup.name for backup in backups if backup.recreated and not backup.good}
     return tuple(
         record
@@ -50,7 +53,8 @@ def _with_ages(
 ) -> Iterator[tuple[BackupRecord, int, timedelta]]:
     """Yield (backup, number of newer good backups, age), newest first.
 
-    The time between two good backups is capped at the longest scheduled interval encountered so far.
+    The age is measured back from the newest good backup. A gap between backups counts for at most the longest scheduled
+    interval encountered so far, so that an outage does not make the backups before it expire.
     """
     newer_count, successor_age, max_interval = 0, timedelta(), timedelta()
     successor: BackupRecord | None = None

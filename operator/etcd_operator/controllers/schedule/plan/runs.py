@@ -1,6 +1,7 @@
 """Decides when a schedule's next backup starts.
 
-Past runs are known only from the API server: the existing EtcdBackups and `status.lastScheduleTime`.
+A run is one scheduled time, for which one EtcdBackup is created. A good backup is complete and verified. Past runs are
+known only from the API server: the existing EtcdBackups and `status.lastScheduleTime`.
 """
 
 from dataclasses import dataclass
@@ -15,8 +16,8 @@ from etcd_operator.core.timetable import Timetable
 MAX_FAILED_RUNS = 3
 #: Every schedule runs at least once in this period, except schedules for leap days.
 MAX_LOOKBACK = timedelta(days=366)
-#: How long the first backup after a hibernation may take. The allowed age of a backup does not start again at each
-#: resume, because a cluster that hibernates every night would then never have an overdue backup.
+#: After a cluster resumes from hibernation, no backup is reported as overdue for this long. Resuming does not reset the
+#: age of the last backup, because a cluster that hibernates every night would then never report an overdue backup.
 CATCH_UP_PERIOD = timedelta(minutes=30)
 
 
@@ -57,12 +58,18 @@ def _apply_concurrency_policy(running: tuple[BackupRecord, ...], run_time: datet
     if policy == "Forbid":
         return run_not_started(f"The next backup is waiting for {names}.")
     if any(backup.replaces for backup in active):
-        return run_not_started(f"The next backup is waiting for {names}, which already replaced an unfinished backup.")
+        return run_not_started(
+            f"The next backup is waiting for {names} to finish. So that slow backups can complete, "
+            "spec.concurrencyPolicy Replace does not cancel a backup that itself replaced an earlier one."
+        )
     return Run(scheduled_at=run_time, replaces=running)
 
 
 def _handled_until(observed: Observation) -> datetime:
-    """Return the time up to which all runs are handled. Future times come from a wrong clock and are ignored."""
+    """Return the scheduled time of the last run, or the schedule's creation time if that is later.
+
+    Only runs after this time can be due. Future times come from a wrong clock and are ignored.
+    """
     start = observed.schedule.metadata.creation_timestamp or observed.at
     # The operator's clock may be permanently behind. That must not delay backups.
     if start > observed.at + MAX_CLOCK_SKEW:
@@ -95,7 +102,7 @@ def too_old_at(observed: Observation, timetable: Timetable) -> datetime | None:
 
 
 def catch_up_deadline(observed: Observation) -> datetime | None:
-    """Return when an old backup becomes overdue after the cluster has resumed, or None unless that time is ahead."""
+    """Return the end of the `CATCH_UP_PERIOD` after a hibernation, or None if the cluster is not in that period."""
     resumed_at = observed.cluster.resumed_at
     if resumed_at is None or abs(observed.at - resumed_at) >= CATCH_UP_PERIOD:
         return None

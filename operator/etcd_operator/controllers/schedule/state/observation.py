@@ -20,7 +20,7 @@ class BackupRecord:
     Attributes:
         created_at: Creation time according to the API server.
         running: The backup has not finished. It may not have started.
-        good: The backup is complete and verified.
+        good: The backup is complete and verified, and etcd reported no corruption.
         pending: The backup cannot start.
         stalled: A pod of the backup is rejected or cannot start. An earlier attempt may have stored data.
         deletion_blocked: The backup is terminating, and its stored data cannot be deleted.
@@ -52,7 +52,7 @@ class BackupRecord:
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
     message: str = ""
-    #: The object refers to a backup that was stored earlier. `created_at` is then the time of that backup.
+    #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
 
 
@@ -105,7 +105,10 @@ class Observation:
 
     @property
     def last_good(self) -> BackupRecord | None:
-        """The backup that a restore by `scheduleRef` uses. It is unknown while a newer one is being looked up."""
+        """The backup that a restore by `scheduleRef` uses.
+
+        None if there is no good backup, or while a newer, recreated EtcdBackup is still looking for its stored data.
+        """
         if not self.good_backups:
             return None
         last = self.good_backups[-1]
@@ -114,7 +117,7 @@ class Observation:
 
     @property
     def running_backups(self) -> tuple[BackupRecord, ...]:
-        """Unfinished runs. A recreated EtcdBackup is not a run: replacing it would delete a complete backup."""
+        """Unfinished backups, except recreated ones: replacing those would delete an existing, complete backup."""
         return tuple(
             backup for backup in self.backups if backup.running and not backup.terminating and not backup.recreated
         )

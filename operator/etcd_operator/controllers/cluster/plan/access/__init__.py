@@ -1,1 +1,1 @@
-"""Maintains the proxy and the client Secrets."""
+"""Maintains client access to etcd: the proxy, the client Secrets, and the users and roles in etcd."""

@@ -1,7 +1,7 @@
 """Creates and deletes the Secrets of `spec.clients`, including their copies in other namespaces.
 
-These rules run late, so that etcd never waits for a client. The EtcdCluster gets a finalizer before the first copy is
-created, and keeps it until the last copy is deleted.
+These rules run after the rules for the members, so that a problem with a client Secret never delays work on etcd. The
+EtcdCluster gets a finalizer before the first copy is created, and keeps the finalizer until the last copy is deleted.
 """
 
 from collections.abc import Iterable
@@ -54,7 +54,7 @@ def _client_secret_steps(state: ClusterState, client: ClientAccess) -> Iterable[
     request = named_client_leaf(desired, client)
     if request.secret in observed.client_secrets.name_conflicts:
         return ()
-    # A new client gets access only after the default client Secret is published. Existing Secrets do not wait for it.
+    # A new client's Secret is created only after the default client Secret exists. Existing Secrets are still renewed.
     if not {request.secret, desired.names.client_access} & observed.objects.secrets.keys():
         return ()
     steps = leaf_certificate_steps(observed, desired, request, endpoint_data(desired))

@@ -1,10 +1,12 @@
 """Keeps etcd's users and roles equal to the spec, and ends the watches of clients that lost access.
 
-etcd checks permissions only when a watch opens. A revocation therefore has three steps: record that a restart is due,
-change etcd, and record the pods that must be replaced. `rollout` then restarts those members.
+etcd checks a watch's permissions only when the watch opens. Revoking read access therefore has three steps: record that
+a restart is due, change the users and roles, and record the pods that must be replaced. `plan.rollout` then restarts
+those members. The progress is stored in the access record (`resources.records.AccessRecord`).
 
-The record also names the etcd cluster to which the spec was applied. A restore or a quorum recovery changes the cluster
-ID, and brings back older users and roles. Clients are kept out until they are corrected.
+The access record also has the ID of the etcd cluster to which the spec was last applied. A restore or a quorum recovery
+changes the cluster ID, and can bring back older users and roles. Clients are kept out until the users and roles match
+the spec again.
 """
 
 from collections.abc import Sequence
@@ -26,13 +28,16 @@ from etcd_operator.core.etcd.auth import Action, AuthChange, AuthStore
 from etcd_operator.core.pki.inspection import ca_bundle_digest
 from etcd_operator.core.problem import list_names, sentences
 
-#: Each request waits for a disk write, and a reconcile has a time limit.
+#: Limits the changes of users and roles in one step. Each change waits for a disk write, and a reconcile has a timeout.
 MAX_CHANGES_PER_STEP = 100
 _MAX_NAMED_USERS = 5
 
 
 def close_client_ports(state: ClusterState) -> Plan | None:
-    """Apply the NetworkPolicies before members start with other data. Clients can reach a member by its DNS name."""
+    """Block clients with NetworkPolicies before the members start on data that may have outdated users and roles.
+
+    Closing the client Service would not be enough, because clients can reach a member by its DNS name.
+    """
     desired = state.desired
     if not (state.initialized and desired.bootstrapped and desired.is_closed_to_clients):
         return None
@@ -40,10 +45,11 @@ def close_client_ports(state: ClusterState) -> Plan | None:
 
 
 def sync_access_control(state: ClusterState) -> Plan | None:
-    """Return the next write to etcd or to the record."""
+    """Plan the next change of etcd's users and roles, or the next update of the access record."""
     desired, store, record = state.desired, state.observed.auth, state.desired.access
     if record is not None and not desired.wants_access_control:
-        # Bindings copy the root certificate at once, and the record is kept if access control is enabled again in time.
+        # As soon as access control is disabled, ApiServerBindings copy the certificate of etcd's root user. Record its
+        # CA now, because this record is reused if access control is enabled again before the record is removed.
         shared = replace(record, shared_root_ca=_client_ca_digest(state) or record.shared_root_ca)
         if shared != record:
             return _record(state, shared, "Disabling access control.")
@@ -75,13 +81,13 @@ def sync_access_control(state: ClusterState) -> Plan | None:
 
 
 def _start(state: ClusterState, store: AuthStore) -> Plan | None:
-    """Begin to manage a running cluster. Its clients keep their connections meanwhile."""
+    """Create the access record for a running cluster. Clients are not kept out while the users are created."""
     if state.observed.bindings is None or access_control.start_blocker(state):
         return None
     record = AccessRecord(
         cluster_id=state.desired.cluster_id,
         was_enabled=store.status.enabled,
-        # A copy of the root certificate outlives its binding, so the current bindings do not show whether one exists.
+        # Assume that an API server has the root user's certificate. A copy can outlive its ApiServerBinding.
         shared_root_ca=_client_ca_digest(state),
     )
     return _record(state, record, "Enabling access control.")
@@ -99,17 +105,20 @@ def _client_ca_digest(state: ClusterState) -> str:
 
 
 def _may_have_clients(state: ClusterState) -> bool:
-    """A new cluster publishes its client Secrets only after its users and roles are applied."""
+    """Whether any client may be connected.
+
+    A new cluster has no clients, because it publishes its client Secrets only after its users and roles are applied.
+    """
     desired = state.desired
     return not desired.is_closed_to_clients or desired.names.client_access in state.observed.objects.secrets
 
 
 def _with_restart_progress(state: ClusterState, record: AccessRecord) -> AccessRecord:
-    """Mark the current pods if a restart is due, and remove the marks when it has finished."""
+    """Record the current pods as outdated if a restart is due, and clear that list when the restart has finished."""
     pods, restored = state.observed.objects.pods.values(), state.desired.restored
     if record.is_restart_due:
         if restored is not None and restored.phase == "Starting":
-            return record  # Verification needs all members.
+            return record  # Restart later, because verifying the restored data needs all members.
         return replace(record, is_restart_due=False, outdated_pods=tuple(sorted(pod.uid for pod in pods)))
     is_recovered = all(member.healthy and member.is_pod_ready for member in state.membership.members)
     if is_recovered and not any(pod.uid in record.outdated_pods for pod in pods):
@@ -148,7 +157,10 @@ def _describe_users(action: str, users: set[str]) -> str | None:
 
 
 def sync_binding_secrets(state: ClusterState) -> Plan | None:
-    """Issue and renew the certificates of API servers, and delete those of namespaces that are no longer allowed."""
+    """Issue and renew the client certificates for the API servers of ApiServerBindings.
+
+    The Secrets for namespaces that are no longer in `spec.access.bindingNamespaces` are deleted.
+    """
     observed, desired = state.observed, state.desired
     identities = access_control.identities_with_certificates(state)
     steps: list[Step] = []
@@ -165,7 +177,10 @@ def sync_binding_secrets(state: ClusterState) -> Plan | None:
 
 
 def wait_for_access_control(state: ClusterState) -> Plan | None:
-    """Keep the cluster from becoming Ready while a request has failed and is about to be repeated."""
+    """Keep the cluster from becoming Ready until etcd's users and roles match the spec.
+
+    This matters when a request to etcd has failed and is about to be repeated.
+    """
     desired, store = state.desired, state.observed.auth
     if not (desired.wants_access_control or desired.access) or not desired.bootstrapped:
         return None

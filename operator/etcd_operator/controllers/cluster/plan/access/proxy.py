@@ -1,6 +1,6 @@
-"""Maintains the proxy, the per-member Services and the NetworkPolicies.
+"""Maintains the proxy (HAProxy in front of the members), the per-member Services and the NetworkPolicies.
 
-The rules for the proxy run late, so that etcd never waits for it.
+The rules for the proxy run after the rules for the members, so that a problem with the proxy never delays work on etcd.
 """
 
 from collections.abc import Iterator
@@ -32,7 +32,8 @@ from etcd_operator.core.kube.views import KubeObject
 def sync_proxy(state: ClusterState) -> Plan | None:
     """Apply missing or changed proxy objects. The Deployment comes after the objects that its pods use.
 
-    After an operator upgrade, the ConfigMap and the Deployment stay as they are until the cluster gets its turn.
+    An operator upgrade can change the proxy's ConfigMap and Deployment. Such a change is held back until the upgrade's
+    rollout has reached this cluster and its members have restarted. See `state.desired.operator_rollout`.
     """
     observed, desired = state.observed, state.desired
     if proxy_template_problems(desired.proxy):
@@ -58,8 +59,8 @@ def sync_proxy(state: ClusterState) -> Plan | None:
 def sync_member_services(state: ClusterState) -> Plan | None:
     """Maintain a Service for each externally exposed member, and delete the other per-member Services.
 
-    A Service stays while an API server still lists its port. Otherwise another Service could take the port and receive
-    that API server's requests. The port does not answer after the member is removed.
+    A removed member's Service is kept while an API server still lists the Service's port as an etcd endpoint. Otherwise
+    another Service could take the port and receive that API server's requests. The kept Service answers no requests.
     """
     desired, live = state.desired, state.observed.objects.services
     wanted = member_services(desired)
@@ -78,7 +79,7 @@ def sync_network_policies(state: ClusterState) -> Plan | None:
     """Apply the NetworkPolicies.
 
     This rule runs before any member is restarted or replaced for being unhealthy, because a missing policy can be the
-    cause. A rejected policy blocks no other rule.
+    cause. If the API server rejects a policy, the other rules still run.
     """
     return Plan.if_any(apply_steps(state, state.observed.objects.network_policies, network_policies(state.desired)))
 

@@ -1,7 +1,8 @@
 """The admission checks that must pass before the operator stops a working member.
 
-The checks run immediately before the steps of their plan. A success is never cached, because policies and quotas can
-change at any time.
+A check is a dry run that shows whether the API server would let the operator delete a pod or claim, and would admit the
+replacement. The checks run immediately before the steps of their plan. A success is never cached, because policies and
+quotas can change at any time.
 """
 
 from collections.abc import Iterable
@@ -22,9 +23,10 @@ def with_checks(state: ClusterState, plan: Plan, checks: Iterable[Check]) -> Pla
 
 
 def pod_checks(state: ClusterState, member: MemberState, revision: str = "") -> tuple[Check, ...]:
-    """Return the checks for replacing a member's pod with one of `revision`, by default the member's current one.
+    """Return the checks for replacing a member's pod.
 
-    A member that is proven not to run needs no checks, because it has nothing to lose.
+    `revision` is the spec revision of the new pod, and defaults to the member's current revision. A member that is
+    known not to run needs no checks, because deleting its pod cannot reduce availability.
     """
     if member.pod is None or member.pod.is_terminating or member.cannot_run:
         return ()
@@ -35,7 +37,7 @@ def pod_checks(state: ClusterState, member: MemberState, revision: str = "") -> 
 
 
 def volume_checks(state: ClusterState, member: MemberState) -> tuple[Check, ...]:
-    """Return the checks for replacing a member's pod and its PVC with one of the size in the spec."""
+    """Return the checks for replacing a member's pod and PVC. The new PVC has the size in the spec."""
     old = state.observed.objects.claims[state.desired.names.claim(member.name)].raw
     resources = {"requests": {"storage": str(state.observed.cluster.spec.storage.size)}}
     new = {**old, "spec": {**old["spec"], "resources": resources}}

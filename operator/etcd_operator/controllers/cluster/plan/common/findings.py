@@ -1,4 +1,4 @@
-"""The conclusions of the rule modules that the status reports."""
+"""The results of the planning rules that the EtcdCluster's status reports. `plan.findings` computes them."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -13,7 +13,10 @@ from etcd_operator.core.problem import Problem
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberFindings:
-    """The healing timer of one member. `healing` describes what the operator will do about it, and when."""
+    """What the status reports about one member's restart, defragmentation and time spent unhealthy.
+
+    `healing` describes what the operator will do about an unhealthy member, and when.
+    """
 
     is_restarting: bool
     slow_defragmentation: str | None
@@ -54,7 +57,7 @@ class Findings:
     memory_data_loss: str | None
     is_all_data_lost: bool
 
-    # Hibernation. `hibernation` has the reason and message of its current state.
+    # Hibernation. `hibernation` has the reason and message that describe the current hibernation state.
     hibernation: Problem | None
     hibernation_blocker: Problem | None
     hibernation_problem: Problem | None

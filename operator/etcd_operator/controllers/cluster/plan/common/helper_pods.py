@@ -1,4 +1,7 @@
-"""Reads the problems and results of helper pods. `state.diagnosis` covers the members' own pods."""
+"""Reads the problems and results of helper pods, which the operator starts for one task, such as reading a Raft log.
+
+`state.diagnosis` covers the members' own pods.
+"""
 
 from collections.abc import Mapping
 from datetime import timedelta
@@ -29,12 +32,12 @@ def diagnose_helper_pod(state: ClusterState, member: str, pod: Pod) -> str | Non
 
 
 def find_relay_pod(state: ClusterState) -> Pod | None:
-    """Return the restore's relay pod, or `None` if there is none."""
+    """Return the relay pod, which serves the backup to the other pods of a restore, or `None` if there is none."""
     return state.observed.objects.other_pods.get(state.desired.names.relay)
 
 
 def last_entry(pod: Pod) -> LogPosition | None:
-    """Return the log position that the pod reported, or `None` if it has not finished."""
+    """Return the Raft log position that a log-reading helper pod reported, or `None` if the pod has not finished."""
     result = _inspection_result(pod)
     return None if result is None else (int(result.get("term", 0)), int(result.get("index", 0)))
 

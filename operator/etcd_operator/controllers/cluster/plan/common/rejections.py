@@ -1,6 +1,7 @@
 """Writes that the API server or etcd rejected, and when to retry them.
 
-The controller keeps rejections in memory only. After a restart it attempts each write again.
+A rejection is a failed write that is not, or is no longer, considered transient. The controller keeps rejections in
+memory only. After an operator restart, each write is attempted again.
 """
 
 from collections.abc import Mapping
@@ -15,9 +16,9 @@ FIRST_RETRY_SECONDS = 2.0
 MAX_RETRY_SECONDS = 30.0
 #: How long a possibly transient error, such as a 500, must persist before it counts as a rejection.
 TRANSIENT_SECONDS = 5.0
-#: The same for etcd, which routinely refuses membership changes for 5 s after any voter connects.
+#: The same limit for errors from etcd, which routinely refuses membership changes for 5 s after any voter connects.
 ETCD_TRANSIENT_SECONDS = 30.0
-#: A write that fails slowly, such as one to a webhook that times out, waits this many times its own duration.
+#: The retry delay is at least this many times the duration of the failed write, which is long if a webhook times out.
 SLOW_FAILURE_FACTOR = 4
 
 
@@ -90,7 +91,10 @@ class FailedWrites:
 
 
 def summarize(rejections: Rejections) -> Problem | None:
-    """Combine the first rejection of each rule for the status. A status cannot report its own rejection."""
+    """Combine the first rejection of each rule into one problem for the status.
+
+    A rejected status update is left out, because the status cannot report it.
+    """
     by_rule: dict[str, Problem] = {}
     for write, rejection in rejections.items():
         if write != STATUS_WRITE:

@@ -1,4 +1,7 @@
-"""The highest known revision of a cluster, and the bump that exceeds it."""
+"""Calculates how far a restore or a quorum recovery must raise (bump) etcd's revision.
+
+The new data must start above every revision that clients have seen. See `core.backup.revision_bump`.
+"""
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.backup.revision_bump import revision_bump
@@ -12,7 +15,7 @@ def highest_revision(state: ClusterState) -> int:
         revisions.append(recovery.revision + recovery.revision_bump)
     if restored:
         revisions.append(restored.revision)
-    # A migration's copy continues the revisions of its source, which can be below those of the data that it replaced.
+    # A migration's copy keeps the revisions of its source etcd, so the revision of the replaced data no longer counts.
     if restored and not restored.migration_fences:
         revisions.append(restored.revision_before)
     return max(revisions, default=0)

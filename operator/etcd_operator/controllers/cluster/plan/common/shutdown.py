@@ -1,4 +1,4 @@
-"""Verifies that all members have stopped, and updates the records while they are stopped.
+"""Verifies that all members have stopped, and updates the ConfigMap and the StatefulSet while they are stopped.
 
 Quorum recovery and restore both replace the member list. That is safe only after every old pod is gone.
 """
@@ -28,7 +28,7 @@ def record_desired_state(desired: DesiredCluster, reason: str) -> Plan:
 
 
 def record_restore(desired: DesiredCluster, restore: Restore | None, reason: str) -> Plan:
-    """Record the next state of a restore. `None` cancels it."""
+    """Record the next state of a restore in the ConfigMap. `None` cancels the restore."""
     return record_desired_state(replace(desired, restore=restore), reason)
 
 

@@ -28,7 +28,8 @@ from etcd_operator.core.problem import Problem
 class Apply:
     """Server-side apply of a whole object.
 
-    `absent`: the rule has not observed an object of ours with this name, so ownership is checked before the write.
+    `absent` is true if the object may not exist, or may belong to someone else. The executor then checks the ownership
+    of any existing object before the write.
     """
 
     manifest: Manifest
@@ -48,7 +49,7 @@ class IssueCA:
     Attributes:
         current_ca: The CA that keeps signing until the members trust the new one.
         expired_ca: The expired CA that the new one replaces immediately.
-        rotation: The value of the rotation annotation that this step fulfills.
+        rotation: The value of the annotation with which the user requested the rotation, or "".
     """
 
     desired: DesiredCluster
@@ -63,7 +64,8 @@ class IssueCA:
 class IssueLeaf:
     """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle.
 
-    `previous`: the certificate whose private key and expiry the new one keeps. `None` renews both.
+    If `previous` is set, the new certificate keeps the private key and expiry of that certificate. Otherwise the key
+    and the expiry are new.
     """
 
     desired: DesiredCluster
@@ -76,7 +78,10 @@ class IssueLeaf:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StoreRequestKeys:
-    """Write the Secret with the keys of CertificateRequests. `keys` is its content, and `None` stands for a new key."""
+    """Write the Secret that holds the private keys for CertificateRequests.
+
+    `keys` is the Secret's whole content. The executor generates a new key for each value that is `None`.
+    """
 
     desired: DesiredCluster
     keys: Mapping[str, bytes | None] = field(repr=False)
@@ -95,7 +100,7 @@ class RequestCertificate:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordBootstrap:
-    """Record the completed bootstrap in the status, before it is recorded anywhere else."""
+    """Record the completed bootstrap in the status. This precedes the records on the claims and the ConfigMap."""
 
     cluster_id: str
     bootstrap_id: str
@@ -181,7 +186,7 @@ class Delete:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ExpandVolume:
-    """Increase a claim's storage request. A rejection is input for the next plan, and does not fail the reconcile."""
+    """Increase a claim's storage request. A rejection does not fail the reconcile, and is passed to the next plan."""
 
     claim: str
     uid: str
@@ -210,7 +215,7 @@ class AddMember(_EtcdRequest):
     """Add a learner to etcd's member list."""
 
     peer_url: str
-    #: Whether to disable a downgrade first, which would keep the member from joining.
+    #: Whether to cancel etcd's downgrade mode first. An enabled downgrade would keep the member from joining.
     cancel_downgrade_first: bool = False
 
 
@@ -246,7 +251,7 @@ class DisarmAlarm(_EtcdRequest):
 class Defragment(_EtcdRequest):
     """Rewrite a member's database file to release unused space. `via_member` equals `member`.
 
-    The proxies first move their connections to other members. `attempt` is the record of this request in the status.
+    The proxies first move their connections to other members. `attempt` is the status entry that records this request.
     """
 
     attempt: DefragmentingMember
@@ -278,7 +283,7 @@ class CancelDowngrade(_EtcdRequest):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ChangeAuth(_EtcdRequest):
-    """Change etcd's users and roles, one request after another. The next plan continues after any of them."""
+    """Change etcd's users and roles, one request after another. After an interruption, the next plan sends the rest."""
 
     changes: tuple[AuthChange, ...]
 
@@ -287,7 +292,7 @@ class ChangeAuth(_EtcdRequest):
 class CopySecret:
     """Copy a client Secret to another namespace. `uid` identifies the existing copy, and is "" if there is none.
 
-    A rejection is input for the next plan, and does not fail the reconcile.
+    A rejection does not fail the reconcile, and is passed to the next plan.
     """
 
     manifest: Manifest
@@ -377,7 +382,7 @@ class Plan:
     steps: tuple[Step, ...] = ()
     #: All of these must pass before any step starts.
     checks: tuple[Check, ...] = ()
-    #: Identifies the rule in logs and in rejected writes. Decisions use `operation`.
+    #: The rule's name, for logs and for tracking rejected writes. Code that must recognize a plan uses `operation`.
     rule: str = ""
     operation: Operation | None = None
     waiting: str = ""
@@ -388,7 +393,7 @@ class Plan:
 
     @classmethod
     def wait_if(cls, message: str | None) -> Self | None:
-        """Return a plan that waits with this message, or `None` if there is none, so that the next rule runs."""
+        """Return a plan that waits with this message, or `None` without a message, so that the next rule runs."""
         return cls(waiting=message) if message else None
 
     @classmethod

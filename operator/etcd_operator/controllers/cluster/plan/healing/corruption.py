@@ -1,11 +1,12 @@
 """Handles etcd's CORRUPT alarm by replacing the member whose keys differ from the majority's.
 
 During the alarm, all members reject writes (applierV3Corrupt, server/etcdserver/apply/corrupt.go) but accept membership
-changes. The member is removed before the alarm is disarmed, so that its data is not served again.
+changes. The corrupt member is removed before the alarm is disarmed, so that its data is not served again.
 
-From 3.6 on, the alarm names a member only if etcd found an agreeing majority. On 3.5 it names no member. A check that
-the user enabled names any member that differs from the leader, although that member may be the only correct one. The
-operator therefore compares the key hashes of all members, and acts only on what the comparison confirms.
+The member ID in the alarm is not reliable. From 3.6 on, the alarm names a member only if etcd found an agreeing
+majority. On 3.5 the alarm names no member. A corruption check that the user enabled names any member that differs from
+the leader, although that member may be the only correct one. The operator therefore compares the key hashes of all
+members, and acts only on what the comparison confirms.
 """
 
 from collections import Counter
@@ -42,25 +43,26 @@ def replace_corrupt_member(state: ClusterState) -> Plan | None:
 
 
 def disarm_stale_alarms(state: ClusterState) -> Plan | None:
-    """Disarm the alarms of former members, and a CORRUPT alarm that names none once all voters have the same data.
+    """Disarm the alarms of former members, and a CORRUPT alarm without a member ID once all voters have the same data.
 
-    etcd would enforce a removed member's alarms forever. A fence is disarmed only if it came with restored data.
+    etcd would enforce a removed member's alarms forever. A fence, the alarm with which a migration blocks writes (see
+    `core.etcd.fence`), is disarmed only if it came with restored data.
 
-    NOSPACE stays armed while data differs or the cluster is fenced, because 3.5 accepts writes after its last NOSPACE
-    alarm is disarmed, despite CORRUPT (applierV3backend.Alarm, server/etcdserver/apply.go).
+    NOSPACE stays armed during a fence or a CORRUPT alarm that is not stale. etcd 3.5 would accept writes after its last
+    NOSPACE alarm is disarmed, despite CORRUPT (applierV3backend.Alarm, server/etcdserver/apply.go).
     """
     via_member, members = member_for_requests(state), state.membership
     if via_member is None or members.list is None:
         return None
     if fences := stale_fences(state):
-        reason = "It is the fence of an earlier migration, and came with the restored data."
+        reason = "The alarm blocked writes during an earlier migration, and came with the restored data."
         return Plan.if_any(
             DisarmAlarm(member=fence, alarm=fence_alarm(int(fence, 16)), via_member=via_member.name, reason=reason)
             for fence in sorted(fences)
         )
     keeps_nospace = _alarmed_member_ids(state) or members.fences
     kinds = {AlarmKind.CORRUPT} if keeps_nospace else {AlarmKind.CORRUPT, AlarmKind.NOSPACE}
-    reason = "Its member was removed, or belongs to the source of restored data."
+    reason = "That member was removed, or belongs to the etcd cluster that the restored data came from."
     steps = tuple(
         DisarmAlarm(member=hex_id(alarm.member_id), alarm=alarm, via_member=via_member.name, reason=reason)
         for alarm in sorted(members.alarms, key=lambda alarm: (alarm.member_id, alarm.kind))
@@ -112,8 +114,8 @@ def _alarmed_member_ids(state: ClusterState) -> set[int]:
 def _is_legacy_anonymous_alarm(state: ClusterState) -> bool:
     """Whether this is etcd 3.5's alarm, which does not say which member differs.
 
-    On newer versions, an alarm without a member means that etcd found no majority. A later comparison does not
-    override that.
+    On newer versions, an alarm without a member means that etcd found no majority. The operator does not override that
+    result with its own comparison.
     """
     return (
         _alarmed_member_ids(state) == {0}

@@ -1,8 +1,11 @@
 """Tracks how long a member has been unhealthy, and chooses a remediation.
 
-The timer is stored in the status, so it survives operator restarts. Unknown is not down: the timer advances only while
-a quorum responds and Kubernetes also reports the member as not ready. A gap in observation counts as one checkpoint
-interval. The timer restarts unless Kubernetes confirms that the member was not ready throughout the gap.
+The timer is stored in the status, so it survives operator restarts. Each save of the timer is called a checkpoint. The
+timer advances only while a quorum responds and Kubernetes also reports the member as not ready, because a member that
+the operator cannot reach may still be working.
+
+If a checkpoint is late, the operator did not observe the member for a while. Such a gap counts as only one checkpoint
+interval if Kubernetes confirms that the member was not ready throughout the gap. Otherwise the timer restarts.
 """
 
 from dataclasses import dataclass
@@ -21,13 +24,13 @@ from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
 CHECKPOINTS_PER_GRACE_PERIOD, MIN_CHECKPOINT_INTERVAL = 10, timedelta(seconds=2)
-#: A reconcile is scheduled for each checkpoint, and takes about 4 s when members hang. A checkpoint that is later than
-#: this is a gap in observation.
+#: A checkpoint that is late by more than this counts as a gap in observation. A reconcile is scheduled for each
+#: checkpoint, and takes about 4 s when members hang.
 OBSERVATION_GAP = timedelta(seconds=8)
 #: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
 #: Other problems need the user's action, or have a known reason to wait.
 REPLACEABLE_REASONS = {Reason.ETCD_EXITED}
-#: After this time, a member that is still defragmenting counts as hung. The two states look the same from outside.
+#: After this time, a member that is still defragmenting counts as hung. The operator cannot tell slow from hung.
 MAX_DEFRAGMENTATION = timedelta(hours=1)
 
 
@@ -69,7 +72,7 @@ def unhealthy_period(state: ClusterState, member: MemberState) -> UnhealthyPerio
     if elapsed < interval + OBSERVATION_GAP:
         return UnhealthyPeriod(since=previous.since, until=now)
     stayed_unready = _was_not_ready_since(member, previous.until)
-    # With hung members in hundreds of clusters, every interval is a gap. The timer must still advance.
+    # If members hang in hundreds of clusters, every checkpoint is late. The timer must advance in that case too.
     return UnhealthyPeriod(since=previous.since + elapsed - interval if stayed_unready else now, until=now)
 
 
@@ -82,7 +85,7 @@ def unhealthy_duration(state: ClusterState, member: MemberState) -> timedelta:
 def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | None:
     """Return when the member is remediated unless it recovers, or `None` if no remediation applies.
 
-    A restarted process gets the full grace period again.
+    If the remediation is a restart, the grace period begins again each time the etcd process starts.
     """
     period, grace_period = unhealthy_period(state, member), state.observed.cluster.spec.healing.grace_period
     if period is None or grace_period is None or not state.membership.confirmed:
@@ -109,13 +112,14 @@ def _checkpoint_interval(grace_period: timedelta) -> timedelta:
 def choose_remediation(state: ClusterState, member: MemberState) -> Remediation | None:
     """Return the action that may fix the member, or `None` if nothing is wrong or the user must act.
 
-    If the node is unavailable, a replacement runs on another node. Otherwise it has the same node, image and settings,
-    so it fixes only problems with the old process or data directory.
+    If the node is unavailable, a replacement runs on another node. Otherwise the replacement has the same node, image
+    and settings, so it fixes only problems with the old process or data directory.
     """
     if state.observed.cluster.spec.paused or member.foreign or state.membership.has_corruption_alarm:
         return None
     if state.membership.fences and not member.placement.is_unavailable:
-        return None  # Every pod is unready, so nothing confirms that the member has failed.
+        # While a migration blocks writes (`core.etcd.fence`), every pod is unready, so unreadiness proves no failure.
+        return None
     if state.desired.hibernation is not None:
         return None  # The members are stopped, or have their own grace period to start.
     if member.placement.is_unavailable:

@@ -1,7 +1,7 @@
 """Handles etcd's NOSPACE alarm: a database has reached its quota, and all members reject writes.
 
-The quota applies to the file size. Deletion and compaction do not shrink the file; only defragmentation does. The alarm
-is one of the triggers in `plan.maintenance`, and stays until this module disarms it.
+The quota applies to the file size. Deletion and compaction do not shrink the file; only defragmentation does.
+`plan.maintenance` starts a defragmentation because of the alarm. The alarm stays until this module disarms it.
 """
 
 from etcd_operator.controllers.cluster.plan.common.steps import CommitDatabase, DisarmAlarm, Plan
@@ -21,10 +21,13 @@ from etcd_operator.core.problem import sentences
 
 
 def resolve_nospace_alarm(state: ClusterState) -> Plan | None:
-    """Disarm the alarm when all members have room. Until then, look for space that a client has freed.
+    """Disarm the alarm when all databases are well below the quota.
 
-    This rule keeps returning steps until the alarm is disarmed, so it runs after all other rules that make changes.
-    A CORRUPT alarm or a fence blocks it. On 3.5, disarming NOSPACE would allow writes despite them. See `corruption`.
+    Until then, the rule forces commits, so that the members report the space that clients have freed. It keeps
+    returning steps until the alarm is disarmed, so it runs after all other rules that make changes.
+
+    The rule does nothing during a CORRUPT alarm, including the one with which a migration blocks writes. On etcd 3.5,
+    disarming NOSPACE would allow writes despite that alarm. See `corruption`.
     """
     alarms, via_member = _nospace_alarms(state), member_for_requests(state)
     if not alarms or via_member is None or find_blocker(state) or members_with_reclaimable_space(state):

@@ -1,8 +1,11 @@
 """Replaces members that stay unhealthy or whose node is gone.
 
-The member is removed from etcd first. It can then never rejoin, even if it still runs on an unreachable node. Next, its
-pod and claim are deleted, so that Kubernetes can recreate them on another node. The PersistentVolume is retained. An
-annotation on the claim identifies the abandoned member, so that each step can be derived from the observed state.
+The member is removed from etcd first. It can then never rejoin, even if it still runs on an unreachable node. If its
+node is unavailable, its pod and claim are deleted next, so that Kubernetes can recreate them on another node. The
+PersistentVolume is retained.
+
+Before the removal, such a claim gets an annotation with the member ID and the pod UID, called the abandoned mark. Later
+reconciles use the mark to recognize the claim and the pod of the removed member.
 """
 
 from collections.abc import Container, Iterable
@@ -54,7 +57,7 @@ def replace_member_on_deleted_node(state: ClusterState) -> Plan | None:
 
 
 def restart_hung_member(state: ClusterState) -> Plan | None:
-    """Restart a member that has hung since a rollout restarted it, or in a defragmentation. It blocks other operations.
+    """Restart a member that hangs after a rolling restart or in a defragmentation, and so blocks other operations.
 
     A liveness probe cannot do this, because it would also kill members while quorum is lost.
     """
@@ -74,7 +77,8 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
         revision = desired.revision_of(member.name)
         if desired.template_revision != revision:
             if revision != desired.target_revision or desired.member_record(member.name).is_outdated_pod(member.pod):
-                continue  # The template is set for another member that has no pod. Other rules handle that.
+                # The StatefulSet's pod template is set for another member, which has no pod. Other rules handle that.
+                continue
             return update_member_config(desired, member, reason)
         return Plan.of(Delete.of(member.pod, reason))
     return None
@@ -124,7 +128,8 @@ def _blocks_additions(state: ClusterState, member: MemberState) -> bool:
 def _must_defer_replacement(state: ClusterState, member: MemberState) -> bool:
     """Whether another membership change must finish first.
 
-    Voters change one at a time. A learner never waits: it does not count toward quorum, and it may block others.
+    Voters are replaced one at a time. A learner is replaced without waiting, because it does not count toward quorum
+    and may block other membership changes.
     """
     if member.role == "Learner":
         return False
@@ -181,7 +186,7 @@ def delete_abandoned_claims(state: ClusterState) -> Plan | None:
 def reschedule_initial_members(state: ClusterState) -> Plan | None:
     """Delete claims that tie an initial member to a deleted node. The bootstrap would otherwise never finish.
 
-    If etcd treats the new, empty directory as data loss, the bootstrap restarts.
+    If etcd then treats the member's new, empty directory as data loss, `plan.bootstrap` restarts the bootstrap.
     """
     if state.desired.bootstrapped:
         return None
@@ -229,7 +234,11 @@ def force_delete_stuck_pods(state: ClusterState) -> Plan | None:
 
 
 def _was_removed(state: ClusterState, member: MemberState) -> bool:
-    """Whether the pod ran a removed member: the claim marks it, or it has a bootstrap guard while a new one joins."""
+    """Whether the member's pod belongs to a predecessor that was removed from etcd.
+
+    Either the claim's abandoned mark names the pod, or the pod has a bootstrap guard (see `resources.config_map`) while
+    a new member of the same name is joining. A joining member never has a guard.
+    """
     if not state.membership.confirmed or member.pod is None:
         return False
     if _read_abandoned_mark(state, member.name)[1] == member.pod.uid:

@@ -1,7 +1,7 @@
 """Decides whether it is safe to defragment a member now. Each function returns why it is not, or `None`.
 
-During a NOSPACE alarm, only the health of the members, a restore and a restart matter. Clients cannot write anyway,
-and the other operations may be unable to finish without writes.
+During a NOSPACE alarm, fewer blockers apply: a defragmentation does not wait for a backup, a downgrade, a membership
+change or a volume expansion. Clients cannot write anyway, and those operations may be unable to finish without writes.
 """
 
 from etcd_operator.controllers.cluster.plan.downgrade import describe_downgrade_preparation
@@ -19,7 +19,8 @@ from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.options import minor_number, version_number
 
 #: By minor version, the first release in which a member can safely receive a snapshot during its defragmentation.
-#: Earlier ones can corrupt their database (etcd's changelogs). During a NOSPACE alarm, no member falls that far behind.
+#: Earlier releases can corrupt their database (etcd's changelogs). The check is skipped during a NOSPACE alarm, because
+#: without writes no member falls far enough behind to need a snapshot.
 SAFE_VERSIONS = {(3, 5): "3.5.23", (3, 6): "3.6.5"}
 
 
@@ -28,11 +29,11 @@ def find_blocker(state: ClusterState) -> str | None:
 
 
 def transient_blocker(state: ClusterState) -> str | None:
-    """Return a blocker that ends by itself, without a watch event or a change that a health check notices."""
+    """Return a blocker whose end triggers no reconcile, so that the controller must poll for it."""
     for member in state.membership.members:
         if member.healthy and not is_caught_up(state, member):
             return f"Member {member.name} is catching up."
-    # A member that streams a snapshot would stay blocked until the stream ends (bbolt's Close waits for readers).
+    # Defragmenting a member that streams a backup blocks it until the stream ends (bbolt's Close waits for readers).
     return "A backup is running." if state.observed.is_backup_running and not has_nospace_alarm(state) else None
 
 
@@ -88,9 +89,10 @@ def _version_blocker(member: MemberState) -> str | None:
 
 
 def _space_blocker(state: ClusterState, member: MemberState) -> str | None:
-    """Estimate whether the new file fits. etcd exits if it cannot write its log because the volume is full.
+    """Estimate whether the volume has room for the new database file that a defragmentation writes.
 
-    The size of a retained data directory is unknown, so it counts as much as the current one.
+    etcd exits if it cannot write its log because the volume is full. The size of an old data directory on the volume is
+    unknown, so each is assumed to be as large as the current one.
     """
     report, claim = member.report, member.claim
     if report is None:

@@ -1,8 +1,9 @@
 """Defragments the members one at a time. The leader transfers its leadership and goes last.
 
-The progress is stored in the status. A member is recorded there before it gets the request, because it then looks hung
-until it has finished, even to an operator that restarts in the meantime. A request that may not have been sent is
-repeated. `triggers` decides when a run starts, and `blockers` when it must wait.
+One pass over the members is called a run, and its progress is stored in the status. A member looks hung while it is
+being defragmented. It is therefore recorded in the status before it gets the request, so that even a restarted operator
+knows the cause. A request that may not have been sent is repeated. `triggers` decides when a run starts, and `blockers`
+decides when a run must wait.
 """
 
 from datetime import datetime, timedelta
@@ -69,12 +70,12 @@ def is_defragmenting_member(state: ClusterState) -> bool:
 
 
 def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
-    """Return the recorded status, advanced by what was observed. It is empty if nothing was ever needed."""
+    """Return the stored defragmentation status, updated with the current observation. Empty if no run was needed."""
     cluster, now = state.observed.cluster, state.observed.at
     status = cluster.status.defragmentation or DefragmentationStatus()
     request = triggers.requested_value(cluster)
     if cluster.status.phase is None and status.run is None:
-        # A recreated EtcdCluster has its annotations but no status. Its request must not run again (invariant 12).
+        # A recreated EtcdCluster has its annotations but no status. An old request must not run again (invariant 12).
         status = status.model_copy(update={"accepted_request": request})
     if status.run and status.run.phase == "Running":
         return status.model_copy(update={"run": _advance(state, status.run)})
@@ -91,7 +92,7 @@ def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
 
 
 def _advance(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun:
-    """Evaluate the current member, and continue with the next one if it has finished."""
+    """Check the result for the run's current member, and continue with the next member if that one has finished."""
     attempt = run.current_member
     if attempt is None:
         return _choose_member(state, run)
@@ -113,7 +114,8 @@ def _advance(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun
         return _finish(
             state, run, "Failed", f"Cannot defragment member {member.name}: {error.original_message}.", advice
         )
-    # A large database outlasts the request, and a file that was already compact does not shrink.
+    # A connection error alone is no failure, because the request times out on a large database. An unchanged size
+    # alone is no failure either, because a file that was already compact does not shrink.
     had_no_effect = error is not None and not triggers.is_compact(state, member.report)
     if had_no_effect or (run.trigger == "NoSpaceAlarm" and not triggers.has_room(state, member.report.db_size)):
         advice = f"Check the logs of pod {member.name}, and whether its volume has room for two copies of the database."
@@ -127,7 +129,7 @@ def _continue_after(state: ClusterState, run: DefragmentationRun, member: Member
 
 
 def _choose_member(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun:
-    """Continue a run in which no member is busy. The run has no current member while it waits."""
+    """Choose the next member to defragment, or finish the run. While a blocker applies, no member is chosen."""
     members = state.membership
     remaining = [member for member in members.members if member.name in run.remaining_members]
     run = run.model_copy(update={"remaining_members": tuple(member.name for member in remaining)})
@@ -183,8 +185,9 @@ def describe_slow_defragmentation(state: ClusterState, member: MemberState) -> s
     if attempt is None or not member.is_defragmenting or state.observed.at < attempt.started_at + SLOW_DEFRAGMENTATION:
         return None
     return (
-        f"It started at {timestamp(attempt.started_at)}, and is not replaced for being slow. Check its disk. To abort "
-        f"the defragmentation without losing data on a persistent volume, delete pod {member.name}."
+        f"The defragmentation started at {timestamp(attempt.started_at)} and is unusually slow. Check the member's "
+        f"disk. To abort the defragmentation, delete pod {member.name}. That keeps the data on a persistent volume, "
+        "but loses in-memory data."
     )
 
 

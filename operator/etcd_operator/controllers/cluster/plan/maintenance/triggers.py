@@ -1,8 +1,16 @@
 """Decides whether a cluster needs a defragmentation, and when it is due.
 
-etcd reuses free pages, so unused space alone does no harm, and the ordinary rule is patient. The quota applies to the
-file size, however (BackendQuota, server/storage/quota.go). Near the quota, the operator therefore waits only in
-proportion to the duration of the last run. A small database is defragmented within seconds, and can fill as quickly.
+A run is one defragmentation of several members in turn, and its trigger is the reason for it:
+
+- Request: The user set an annotation.
+- NoSpaceAlarm: A database file has reached the quota, and etcd rejects writes.
+- NearQuota: A database file is near the quota, and enough of it is unused.
+- UnusedSpace: Much of a database file is unused.
+
+etcd reuses free pages, so unused space alone does no harm. UnusedSpace runs are therefore delayed, and hours apart. The
+quota applies to the file size, however (BackendQuota, server/storage/quota.go). The pause between NearQuota runs is
+therefore only a multiple of the last run's duration. A small database gets a short pause, which it needs because it can
+fill within seconds.
 """
 
 from dataclasses import dataclass
@@ -20,8 +28,9 @@ from etcd_operator.core.kube.timestamps import timestamp
 
 #: Above this fraction of the quota, a file is near the quota.
 NEAR_QUOTA_FRACTION = 0.8
-#: The smallest gain that is worth a defragmentation. It is a fraction of the quota to start a run near the quota, and
-#: of the file to include a member in a run.
+#: The least unused space that is worth a defragmentation. A NearQuota run starts only if a file's unused space is at
+#: least this fraction of the quota. An automatic run skips members in which less than this fraction of the file is
+#: unused.
 MIN_GAIN_FRACTION = 0.1
 
 #: For UnusedSpace: how long the space must stay unused, and the shortest time between two runs.
@@ -29,7 +38,7 @@ UNUSED_SPACE_DELAY, UNUSED_SPACE_PAUSE = timedelta(minutes=10), timedelta(hours=
 #: For NearQuota: the time between two runs as a multiple of the last run's duration, and its limits.
 NEAR_QUOTA_PAUSE_FACTOR = 10
 MIN_NEAR_QUOTA_PAUSE, MAX_NEAR_QUOTA_PAUSE = timedelta(seconds=10), timedelta(hours=1)
-#: The shortest time after a failed run. Each attempt blocks the member and can fill its volume.
+#: How long to wait after a failed run. Each attempt blocks the member and can fill its volume.
 RETRY_DELAY = timedelta(minutes=10)
 
 
@@ -44,7 +53,7 @@ class Urgency(IntEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Thresholds:
-    """The settings that determine the urgency. They are small enough to keep between reconciles."""
+    """The settings that determine the urgency, copied from the spec so that they can be kept between reconciles."""
 
     is_automatic: bool
     quota_bytes: int
@@ -83,7 +92,10 @@ class PendingDefragmentation:
 
 
 def find_need(state: ClusterState, status: DefragmentationStatus) -> PendingDefragmentation | None:
-    """Return the most urgent need, or `None` if there is none. `status` must have the current `fragmented_since`."""
+    """Return the most urgent defragmentation that is needed or requested, or `None` if there is none.
+
+    `status.fragmented_since` must be up to date.
+    """
     request = requested_value(state.observed.cluster)
     if request is not None and request != status.accepted_request:
         return PendingDefragmentation(
@@ -111,7 +123,10 @@ def find_need(state: ClusterState, status: DefragmentationStatus) -> PendingDefr
 
 
 def _members_with_unused_space(state: ClusterState) -> tuple[str, ...]:
-    """Include members just below the thresholds, which would otherwise need a run of their own."""
+    """Return the members that are worth defragmenting.
+
+    This includes members just below the thresholds that start a run. They would otherwise soon need another run.
+    """
     return tuple(name for name, report in member_reports(state) if not is_compact(state, report))
 
 
@@ -126,7 +141,7 @@ def _near_quota_pause(last_duration: timedelta) -> timedelta:
 
 
 def due_time(state: ClusterState, trigger: Trigger, not_before: datetime | None = None) -> datetime | None:
-    """Return the earliest time from now on at which a member may start, or `None` if the window is invalid."""
+    """Return the earliest time, from now on, to defragment a member. `None` if the maintenance window is invalid."""
     now, window = state.observed.at, state.observed.cluster.spec.defragmentation.window
     earliest = max(now, not_before or now)
     is_urgent = has_nospace_alarm(state) or cluster_urgency(state) is Urgency.ALMOST_FULL
@@ -137,7 +152,7 @@ def due_time(state: ClusterState, trigger: Trigger, not_before: datetime | None 
 
 
 def describe_delay(state: ClusterState, need: PendingDefragmentation) -> str | None:
-    """Describe the time that the need waits for, or return `None` if it is due."""
+    """Describe until when the defragmentation must wait, or return `None` if it is due."""
     due_at = due_time(state, need.trigger, need.not_before)
     if due_at is None:
         return "The maintenance window is invalid."
@@ -168,7 +183,7 @@ def has_room(state: ClusterState, size_bytes: int) -> bool:
 
 
 def members_with_reclaimable_space(state: ClusterState) -> tuple[str, ...]:
-    """Return the members that have no room, but would have room after a defragmentation."""
+    """Return the members whose file is too close to the quota now, but would not be after a defragmentation."""
     return tuple(
         name
         for name, report in member_reports(state)

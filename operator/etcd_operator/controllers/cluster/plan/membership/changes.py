@@ -3,6 +3,9 @@
 Every change starts from etcd's member list, as confirmed by a quorum in the same reconcile. The Kubernetes objects
 follow that list. Voters are removed and learners are promoted one at a time, and only if a healthy quorum remains.
 A new member joins as a learner, with a new member ID and a new data directory.
+
+The bootstrap guard, which several rules check, is a form of the configuration file with which etcd exits instead of
+starting on an empty data directory. A member gets the guard after it has joined. See `resources.config_map`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -49,9 +52,9 @@ STALE_CONFIG_REASONS = {
 }
 #: How long such a pod may fail before it is recreated.
 STALE_CONFIG_TIMEOUT = timedelta(seconds=10)
-#: A joining member that cannot reach its peers reports missing data too. DNS and NetworkPolicies learn a new pod's
-#: address with a delay, so every replacement pod would fail again. A container restart keeps the address, and the
-#: kubelet's third attempt begins about 10 s after the first.
+#: The longer timeout for a pod that reports missing data, which a joining member also does if it cannot reach its
+#: peers. DNS and NetworkPolicies learn a new pod's address with a delay, so a recreated pod would fail again. Container
+#: restarts keep the address and can succeed. The kubelet's third attempt begins about 10 s after the first.
 UNREACHABLE_PEERS_TIMEOUT = timedelta(seconds=30)
 
 
@@ -85,7 +88,10 @@ def member_for_requests(state: ClusterState) -> MemberState | None:
 
 
 def _has_bootstrap_configuration(state: ClusterState) -> bool:
-    """Whether the ConfigMap still lacks the bootstrap guard. A replaced member would start with its old member ID."""
+    """Whether the ConfigMap still has the configuration for the initial bootstrap, without the bootstrap guard.
+
+    No member may be replaced yet, because the replacement would start with the old member ID.
+    """
     live = state.observed.objects.config_maps.get(state.desired.names.config_map)
     return live is not None and n.CLUSTER_RECORD in live.annotations and n.CLUSTER_ID not in live.annotations
 
@@ -120,7 +126,7 @@ def describe_retained_data(state: ClusterState, member: MemberState) -> str:
 def _is_addition_pending(state: ClusterState) -> bool:
     """Whether a member is already being added or replaced. If so, a member that still serves must not be removed.
 
-    Additions that wait for a rolling restart do not count, because the restart may be waiting for this replacement.
+    Additions that wait for a rolling restart do not count, because the restart may itself be waiting for the removal.
     """
     return bool((missing_members(state) and not restart_precedes_scale_up(state)) or state.membership.learners)
 
@@ -128,7 +134,8 @@ def _is_addition_pending(state: ClusterState) -> bool:
 def _data_loss_reason(state: ClusterState, member: MemberState) -> str | None:
     """Return why the member can never serve its data again, or `None` if that is not proven.
 
-    The bootstrap guard error is proof only if the member has the guard. A joining member without DNS reports it too.
+    etcd's error about an empty data directory proves the loss only if the member has the bootstrap guard. A joining
+    member that cannot resolve its peers reports the same error.
     """
     if member.list_entry is None or (not member.list_entry.started and _is_joining(state, member)):
         return None
@@ -208,12 +215,14 @@ def _raft_progress(member: MemberState) -> tuple[int, int]:
 def add_missing_members(state: ClusterState) -> Plan | None:
     """Add the next missing member as a learner, once the previous one has started.
 
-    A joining member waits until the names of all listed members resolve, which requires their pods. It then asks each
-    for its version. A peer that is itself still waiting delays it by 7 s, twice on 3.7 (ReqTimeout; getMembersVersions
-    and getDowngradeEnabledFromRemotePeers in server/etcdserver/cluster_util.go). In experiments, two members took 14 to
-    23 s to join together, and 6 s each in sequence.
+    Adding members in sequence is faster than adding them together: in experiments, two members took 6 s each in
+    sequence, and 14 to 23 s together. A joining member waits until the names of all listed members resolve, which
+    requires their pods. It then asks each peer for its version. A peer that is itself still waiting delays the joining
+    member by 7 s, twice on 3.7 (ReqTimeout; getMembersVersions and getDowngradeEnabledFromRemotePeers in
+    server/etcdserver/cluster_util.go).
 
-    The rule waits while too few voters are healthy for etcd to accept it, or any member may have a stale member list.
+    The rule waits while too few voters are healthy for etcd to accept a new member, or while any member may have a
+    stale member list.
     """
     missing, via_member = missing_members(state), member_for_requests(state)
     if via_member is None or not missing or lacks_voters_to_add_member(state) or _should_promote_first(state):
@@ -234,15 +243,16 @@ def add_missing_members(state: ClusterState) -> Plan | None:
         cancel_downgrade_first=_omits_downgrade_status(via_member),
     )
     if state.observed.is_claim_terminating(name):
-        # The pod holds the claim. It must be deleted before the new member's configuration file is written.
+        # The old pod keeps the claim from being deleted. Delete the pod before the new member's file is written.
         return Plan.of(step, *delete_removed_member_pod(state, name))
     return Plan.of(step)
 
 
 def _omits_downgrade_status(member: MemberState) -> bool:
-    """Whether the member runs etcd 3.5, which does not report an enabled downgrade to `downgrade.cancel_downgrade`.
+    """Whether the member runs etcd 3.5, which does not report whether a downgrade is enabled.
 
-    etcd disables a completed downgrade after a few seconds, but never while a listed member has not started.
+    `downgrade.cancel_downgrade` cannot see the downgrade then, so it is canceled before each addition. etcd disables a
+    completed downgrade by itself after a few seconds, but never while a listed member has not started.
     """
     return member.report is not None and minor(member.report.version) == "3.5"
 
@@ -264,8 +274,8 @@ def _should_promote_first(state: ClusterState) -> bool:
 def delete_removed_member_pod(state: ClusterState, name: str) -> tuple[Step, ...]:
     """Return the step that deletes the pod of a removed member whose volume is being deleted.
 
-    The container keeps restarting with the latest configuration file. The new member would otherwise start on the old
-    volume and lose its data with it (observed).
+    The pod's container keeps restarting with the latest configuration file. If the pod stayed, the new member would
+    start on the old volume, and lose its data when that volume is deleted. This has been observed.
     """
     pod = state.observed.objects.pods.get(name)
     if pod is None or pod.is_terminating:
@@ -274,7 +284,10 @@ def delete_removed_member_pod(state: ClusterState, name: str) -> tuple[Step, ...
 
 
 def _unmanaged_members(state: ClusterState) -> list[str]:
-    """Return the listed members that are not pods of this cluster. A joining member's file would have to list them."""
+    """Return the entries in etcd's member list that are not pods of this cluster.
+
+    They block additions, because a joining member's configuration file would have to list them.
+    """
     known_ids = {member.list_entry.id for member in state.membership.members if member.list_entry}
     return [member.name or hex_id(member.id) for member in state.membership.listed if member.id not in known_ids]
 
@@ -283,8 +296,9 @@ def members_with_stale_list(state: ClusterState) -> list[str]:
     """Return the members whose member list may still contain removed members.
 
     A joining member looks up its ID by peer URL on the first peer that responds (GetClusterFromRemotePeers and
-    ValidateClusterAndAssignIDs, server/etcdserver). A peer that missed a removal returns the predecessor's ID
-    (observed). The new member would start under that ID without data and hang, because the other peers ignore it.
+    ValidateClusterAndAssignIDs, server/etcdserver). A peer that missed a removal returns the removed member's ID.
+    The new member then starts under that ID without data and hangs, because the other peers ignore it. This has been
+    observed.
     """
     return [
         member.name
@@ -306,7 +320,8 @@ def _has_current_list(state: ClusterState, member: MemberState) -> bool:
 def restart_precedes_scale_up(state: ClusterState) -> bool:
     """Whether scaling up must wait for a rolling restart in progress, such as an upgrade.
 
-    A replacement does not wait. It is recognized by an even number of voters or by an existing learner.
+    The replacement of a removed member does not wait. An even number of voters or an existing learner indicates a
+    replacement.
     """
     members = state.membership
     return _is_restart_in_progress(state) and members.voter_count % 2 == 1 and not members.learners
@@ -315,7 +330,8 @@ def restart_precedes_scale_up(state: ClusterState) -> bool:
 def _waits_for_restart(state: ClusterState) -> bool:
     """Whether adding a member must wait for a rolling restart.
 
-    A replacement is exempt. It is recognized by an even number of listed members, which no spec allows.
+    The replacement of a removed member does not wait. An even number of listed members indicates a replacement, because
+    `spec.members` is always odd.
     """
     return _is_restart_in_progress(state) and len(state.membership.listed) % 2 == 1
 
@@ -346,7 +362,7 @@ def restart_stale_joining_pods(state: ClusterState) -> Plan | None:
 
 
 def _is_pod_stale(state: ClusterState, member: MemberState, pod: Pod) -> bool:
-    if pod.annotations.get(n.BOOTSTRAP_GUARD):  # The pod had a bootstrap guard, which a joining member does not.
+    if pod.annotations.get(n.BOOTSTRAP_GUARD):  # A joining member has no bootstrap guard, so this pod is older.
         return True
     if not state.membership.confirmed:
         return False  # Without a quorum, joining fails with any configuration.
@@ -417,7 +433,8 @@ def describe_membership_change(state: ClusterState) -> str | None:
 def lacks_voters_to_add_member(state: ClusterState) -> bool:
     """Whether too few voters are healthy for etcd to add a member, even a learner.
 
-    etcd requires 3 of 3 or 4 of 5 (isConnectedToQuorumAfterAddingNewMemberSince, server/etcdserver/util.go).
+    etcd requires 3 healthy voters of 3, or 4 of 5 (isConnectedToQuorumAfterAddingNewMemberSince in
+    server/etcdserver/util.go).
     """
     voters = state.membership.voter_count
     return voters > 1 and len(state.membership.healthy) < (voters + 1) // 2 + 1

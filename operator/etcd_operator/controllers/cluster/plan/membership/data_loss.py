@@ -4,7 +4,10 @@ In-memory data is on a tmpfs, which survives container restarts but not the pod.
 pod's UID. Once that pod is terminating or gone, the member can never serve again.
 
 A deleted claim keeps its data until the pod that uses it terminates. The operator does not delete such a pod until
-other members have the data. If that is impossible, the status tells the user what to do.
+other members have the data. If the data cannot be replicated, the status tells the user how to save it.
+
+The bootstrap guard is a form of the configuration file with which etcd exits instead of starting on an empty data
+directory (see `resources.config_map`). That exit is how the operator detects an emptied volume.
 """
 
 from etcd_operator.api.cluster.reasons import Reason
@@ -38,7 +41,7 @@ def has_bootstrap_guard(state: ClusterState, member: MemberState) -> bool:
 def bootstrap_guard_error(state: ClusterState, member: MemberState) -> str | None:
     """Return etcd's error if it refused to start on an empty or unusable data directory, otherwise `None`.
 
-    The error is proof only if the pod has had the bootstrap guard since it started, and is not making another attempt.
+    The error proves data loss only if the pod has the bootstrap guard, and etcd is not currently trying to start again.
     """
     conclusive = has_bootstrap_guard(state, member) and member.cannot_start and not member.healthy
     if conclusive and member.problem and member.problem.reason in DATA_LOSS_REASONS:
@@ -79,7 +82,7 @@ def describe_memory_data_loss(state: ClusterState) -> str | None:
 
 
 def deleted_claim(state: ClusterState, member: MemberState) -> str | None:
-    """Return the name of the terminating claim that the member's pod holds, or `None` if there is none."""
+    """Return the name of the member's claim if it was deleted and the pod still uses it, otherwise `None`."""
     return member.claim.name if member.pod and member.claim and member.claim.is_terminating else None
 
 
@@ -92,7 +95,7 @@ def irreplaceable_members(state: ClusterState) -> tuple[MemberState, ...]:
 
 
 def describe_data_at_risk(state: ClusterState) -> str | None:
-    """Describe the data that is lost when a pod terminates, and how to save it. `None` if others have the data."""
+    """Describe the data that will be lost when a pod terminates, and how to save it. `None` if no data is at risk."""
     if not state.desired.bootstrapped or not irreplaceable_members(state):
         return None
     return " ".join(

@@ -2,7 +2,8 @@
 
 The surviving member may be behind what clients have seen. etcd would then reuse revisions, and a kube-apiserver would
 keep lost objects in its cache. Only `etcdutl snapshot restore` can advance the revision and mark the older ones as
-compacted. The member's data is therefore copied before any client can connect. The copy has a new cluster ID.
+compacted. A pod therefore copies the member's data with etcdutl before any client can connect. The copy has a new
+cluster ID. The number that is added to the revision is called the bump.
 """
 
 from dataclasses import replace
@@ -40,7 +41,7 @@ RETRY_INTERVAL = timedelta(seconds=30)
 
 
 def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
-    """Record the target directory and the bump, after the member has become the only one."""
+    """Record the directory for the copy and the size of the bump, once the source member is the only member."""
     restored = state.desired.restored
     source_revision = recovery.revision or (restored.revision if restored else 0)
     bumping = replace(
@@ -50,7 +51,7 @@ def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
         revision_bump=bump_for(state, source_revision),
     )
     return record_desired_state(
-        replace(state.desired, recovery=bumping), f"Member {recovery.member} can serve its data alone."
+        replace(state.desired, recovery=bumping), f"Member {recovery.member} now works as a one-member cluster."
     )
 
 

@@ -1,15 +1,15 @@
 """Recovers a permanently lost quorum from one member's data, at the user's request.
 
-A request counts only if it was made after the status reported the loss. Each of the five states is recorded on the
-ConfigMap and the StatefulSet before its work begins:
+The user names that member, the source, in spec.recovery.forceFrom. The field counts only if it was set after the status
+reported the loss. Each of the five states is recorded on the ConfigMap and the StatefulSet before its work begins:
 
 - Stopping: The StatefulSet scales to zero. No data changes until all old pods are gone from the API server, because old
   voters could still form a quorum under the same cluster ID. If several members survived, their logs are then
   compared. The recovery can still be canceled.
 - ForcingNewCluster: Only the source member stays in the member records, and the other volumes are marked as removed.
-  A separate pod makes it the only etcd member. The pod is ready when it serves a linearizable read alone.
+  A separate pod makes the source the only etcd member. The pod is ready when it serves a linearizable read alone.
 - BumpingRevision, Switching: The data is copied with a higher revision. See `bump`.
-- Completed: The source member starts with its bootstrap guard. The others join in new directories, as in a scale-up.
+- Completed: The source member starts normally. The others join with new data directories, as in a scale-up.
 """
 
 from dataclasses import replace
@@ -100,7 +100,7 @@ def describe_ignored_force_from(state: ClusterState) -> str | None:
 
 
 def _begin(state: ClusterState) -> Plan | None:
-    """Record the recovery with its quorum loss and source member. This consumes the request."""
+    """Record the recovery with its quorum loss and source member. The request does not apply to a later loss."""
     source, loss = state.observed.cluster.spec.recovery.force_from, unresolved_quorum_loss(state)
     if not source or loss is None or state.membership.quorum is not Quorum.LOST or recovery_rejection_reason(state):
         return None
@@ -140,7 +140,7 @@ def _change_source(state: ClusterState, recovery: Recovery) -> Plan | None:
 
 
 def _matches_request(state: ClusterState, recovery: Recovery) -> bool:
-    """Whether the active recovery uses the member in the spec, or one that replaced it for having a longer log."""
+    """Whether the active recovery uses the member in the spec, or a member chosen instead for its newer log."""
     request = state.observed.cluster.spec.recovery
     return request.force_from == recovery.member or (
         request.force_from == recovery.requested_member and not request.accept_data_loss
@@ -245,7 +245,7 @@ def _delete_recovery_pods(pods: list[Pod]) -> tuple[Step, ...]:
 
 
 def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...]:
-    """Record the new membership on the claims, so that adoption never starts the old members."""
+    """Record the new membership on the claims, so that a recreated EtcdCluster never starts the old members."""
     steps = []
     for name, claim in state.observed.objects.claims.items():
         member = state.desired.names.member_of_claim(name)
@@ -269,7 +269,7 @@ def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...
 
 
 def _member_record_from_claim(state: ClusterState, member: str) -> MemberRecord:
-    """Read a member record from its claim. An earlier attempt with another source dropped it from the ConfigMap."""
+    """Read a member record from its claim. A recovery from another source removed it from the ConfigMap."""
     claim_annotations = annotations_of(state.observed.claim_of(member))
     directory_id = claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) or state.desired.bootstrap_id
     return MemberRecord(directory_id=directory_id, member_id=claim_annotations.get(n.MEMBER_ID, ""))

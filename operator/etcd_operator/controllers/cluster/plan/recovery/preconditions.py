@@ -1,9 +1,10 @@
 """Tracks a quorum loss, validates the source member for a recovery, and estimates the data loss.
 
-A recovery keeps the source member's whole log. etcd's Status works without a quorum, but reports only the commit index.
-The log can also contain entries that were in flight when quorum was lost. The recommended source is the member with the
-highest index, because it has every entry that any responding member knows to be committed. With five or seven members,
-several may survive. `source_selection` compares their logs after they stop, and `force_new_cluster` runs the recovery.
+A quorum recovery rebuilds the cluster from the data of one member, the source. It keeps the source's whole Raft log,
+including entries that were in flight when quorum was lost. etcd's Status request works without a quorum, but reports
+only the commit index. The recommended source is the member with the highest commit index, because it has every entry
+that any responding member knows to be committed. With five or seven members, several may survive. `source_selection`
+compares their logs after they stop, and `force_new_cluster` runs the recovery.
 """
 
 from datetime import datetime, timedelta
@@ -56,7 +57,8 @@ def is_recovering_quorum(state: ClusterState) -> bool:
 def is_recovery_canceled(state: ClusterState) -> bool:
     """Whether a quorum has responded since the members began to stop, which cancels the recovery.
 
-    The loss must be cleared from the status first. Otherwise the request would apply again once the members stop.
+    The cancellation clears status.quorumLost before it removes the recovery record. Otherwise, forceFrom would start
+    another recovery once the members have stopped.
     """
     recovery = state.desired.recovery
     if recovery is None or recovery.phase != "Stopping" or recovery.irreversible:

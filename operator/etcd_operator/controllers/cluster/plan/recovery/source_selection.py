@@ -1,8 +1,11 @@
 """Selects the survivor with the most up-to-date log as the source of a quorum recovery.
 
-A member reports only its commit index, so another survivor's log may contain the last acknowledged write. After all
-members stop, a pod on each volume reports the last log entry. Logs are compared as in a Raft election: by term, then by
-index. Among a majority, the winner has every acknowledged write. Among fewer it is still the best choice, but after
+A survivor is a voter that still responded and had its data when the recovery began. A running member reports only its
+commit index, so the last acknowledged write may be in the log of a survivor other than the requested one. After all
+members stop, a pod on each survivor's volume reports the last log entry.
+
+Logs are compared as in a Raft election: by term, then by index. If a majority of the logs is compared, the most
+up-to-date log has every acknowledged write. With fewer logs, it is still the best choice but gives no guarantee: after
 leader changes without progress, a log with a later term may lack a write that another log has.
 
 With acceptDataLoss, the recovery uses the requested member without a comparison.
@@ -40,7 +43,7 @@ def is_comparing(state: ClusterState, recovery: Recovery) -> bool:
 
 
 def reads_log(pod: Pod, recovery: Recovery) -> bool:
-    """Whether the pod belongs to this comparison, and so does not block the shutdown."""
+    """Whether the pod reads a log for this recovery. The recovery does not wait for these pods to terminate."""
     return task_of(pod, Purpose.RECOVERY) == log_comparison_marker(recovery)
 
 
@@ -87,7 +90,7 @@ def _read_missing_logs(
 
 
 def _read_log(state: ClusterState, recovery: Recovery, member: str, pod: Pod | None) -> tuple[Step, ...]:
-    """Create the pod that reads a log, or delete a failed one to retry. It may have hit an eviction or a busy disk."""
+    """Create the pod that reads a log, or delete a failed pod to retry after an eviction or a busy disk."""
     if pod is None:
         manifest = recovery_log_pod(state.desired, recovery, member, state.observed.agent_image)
         return (Apply.of(manifest, f"Reading the log position of {member}."),)

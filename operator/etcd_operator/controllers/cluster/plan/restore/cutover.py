@@ -1,4 +1,9 @@
-"""Switches the members to the restored data and verifies it. `staging` describes the states of a restore."""
+"""Performs the cutover of a restore: stops all members, switches them to the restored data, and verifies that data.
+
+Before the cutover, `staging` has written ("staged") the restored data to a new directory on each volume. That module
+describes the states of a restore. A fence is an etcd alarm that a migration raises to block writes, and lifting the
+fence disarms the alarm. A backup contains the fences of its cluster. See `core.etcd.fence`.
+"""
 
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -102,8 +107,8 @@ def _scale_to_zero(state: ClusterState, restore: Restore, scale_steps: tuple[Ste
     because acknowledged writes are in its log. The deletions cannot wait for the next reconcile: the kubelet does not
     shorten a shutdown that the StatefulSet controller has started (SyncTerminatingPod in pkg/kubelet).
 
-    If scaling fails despite the dry run, the members restart with their current data. Their new pods are not deleted,
-    so this happens only once.
+    If scaling fails despite the dry run, the deleted pods are recreated, and the members restart with their current
+    data. Only the pods in `restore.pod_uids` are deleted, so this needless restart happens only once.
     """
     deletions = tuple(
         Delete.of(pod, "All members stop for the restore.", grace_seconds=CUTOVER_POD_GRACE_SECONDS)
@@ -144,7 +149,7 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
         problem=restore.problem,
     )
     if restore.for_migration and new.recovery:
-        # The copy may be at a lower revision, so this is no longer a lower bound.
+        # The migrated data may be at a lower revision, so the last recovery's revision is no longer a lower bound.
         new = replace(new, recovery=replace(new.recovery, revision=0, revision_bump=0))
     return replace(
         new,
@@ -160,10 +165,10 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
 
 
 def _fences_to_disarm(desired: DesiredCluster, restore: Restore) -> tuple[str, ...]:
-    """Return the stale fences in the staged data.
+    """Return the fences in the staged data that the operator must disarm after the cutover.
 
-    Rolling back a migration's copy opens the cluster. Any other rollback keeps a fence, because the data that it
-    returns to may have a writable copy elsewhere.
+    An ordinary restore disarms all fences, and a restore for a migration disarms none. A rollback disarms them only if
+    it undoes a restore for a migration. Otherwise the pre-restore data may have a writable copy elsewhere.
     """
     if restore.rollback:
         return restore.fences if desired.restored and desired.restored.migration_fences else ()
@@ -187,7 +192,8 @@ def _common_spec_revision(desired: DesiredCluster) -> str:
     """Return the spec revision that all members run or were about to run. "" means the applied revision.
 
     At the end of an upgrade, this is the new revision. etcd may have raised its cluster version, and then an older
-    version cannot read the retained data. A downgrade starts over, because the backup may be from the applied version.
+    version cannot read the retained data. During a downgrade, this is the applied revision, because the backup may
+    need the newer etcd version. The downgrade then starts over.
     """
     if has_downgraded_member(desired):
         return ""
@@ -219,7 +225,7 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
     if not members.confirmed or not all(member.healthy for member in members.members) or desired.is_closed_to_clients:
         return None
     if stale_fences(state):
-        return Plan(waiting="Disarming the fence that came with the restored data.")
+        return Plan(waiting="Disarming the fence in the restored data. It is an alarm that blocks writes.")
     if has_restored_alarms(state):
         return Plan(waiting="Disarming the alarms that came with the restored data.")
     restored = replace(restored, stale_fences=())
@@ -244,10 +250,12 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
 
 
 def _is_key_count_implausible(count: int, expected_count: int, *, revisions: int) -> bool:
-    """Whether `count` is implausible for a snapshot taken up to `revisions` after `expected_count` keys were counted.
+    """Whether the restored key `count` differs from `expected_count` by more than client writes can explain.
 
-    One revision can delete any number of keys, through a range deletion or a lease revocation (Revoke in
-    server/lease/lessor.go). kube-apiserver's events expire that way every minute.
+    The backup counted `expected_count` keys up to `revisions` revisions before it took the snapshot. One revision adds
+    at most KEYS_PER_REVISION keys, but can delete any number, through a range deletion or a lease revocation (Revoke in
+    server/lease/lessor.go). kube-apiserver's events expire that way every minute. A count that is too low is therefore
+    implausible only if it is 0, or if `revisions` is 0.
     """
     slack = KEYS_PER_REVISION * revisions
     return count > expected_count + slack or (count < expected_count - slack and (not revisions or not count))

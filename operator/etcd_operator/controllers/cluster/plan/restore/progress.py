@@ -1,4 +1,8 @@
-"""Computes `status.restore` from the request and the stored records, so that a stale status cannot affect it."""
+"""Computes `status.restore` from the request and the stored records, so that a stale status cannot affect it.
+
+`staging` describes the states of a restore. The cutover is the part in which all members stop and then start with the
+restored data.
+"""
 
 from datetime import datetime, timedelta
 
@@ -140,7 +144,8 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
 def reported_history(state: ClusterState, current: RestoreProgress | None) -> tuple[str, ...] | None:
     """Return the restore history for the status, including a request that has just ended without changing data.
 
-    An EtcdRestore withdraws its request when the status reports the end. The same write must therefore record it.
+    An EtcdRestore withdraws its request as soon as the status reports that the request has ended. The status update
+    that reports the end must therefore also add the request to the history.
     """
     history = set(state.desired.restore_history)
     if current and current.phase in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP_REQUEST_ID, *history):
@@ -183,7 +188,11 @@ def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreP
             message = sentences(outcome, warning if restored.problem else "", _describe_second_outage(state))
             result = _build_progress(state, restored.id, "RolledBack", message)
         case "Completed":
-            fence = "The cluster rejects writes until its fence is lifted." if migration_fences(state) else None
+            fence = (
+                "The cluster rejects writes until the migration's fence, an etcd alarm, is disarmed."
+                if migration_fences(state)
+                else None
+            )
             message = sentences("All members have the restored data.", fence, _describe_second_outage(state))
             result = _build_progress(state, restored.id, "Completed", message)
         case "Failed":
@@ -199,7 +208,7 @@ def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreP
 
 
 def _describe_second_outage(state: ClusterState) -> str | None:
-    """Announce the restart that follows a revocation, if the cluster cannot serve clients during it."""
+    """Warn that the only member must restart once more, because a client has lost read access."""
     access = state.desired.access
     if len(state.desired.members) > 1 or access is None or not (access.is_restart_due or access.outdated_pods):
         return None

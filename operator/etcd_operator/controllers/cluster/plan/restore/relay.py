@@ -1,6 +1,8 @@
 """Manages the relay pod, which serves a backup from its volume to the staging pods.
 
-The relay only reads, so it can be force-deleted at any time. Its clients retry.
+A restore uses a relay only if the backup is stored on a PersistentVolume. The staging pods download the backup and
+write its data to the members' volumes (see `staging`). The relay only reads, so it can be force-deleted at any time.
+The staging pods then retry.
 """
 
 from datetime import datetime, timedelta
@@ -53,7 +55,8 @@ def clean_up_relay(state: ClusterState) -> tuple[Step, ...]:
 def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:
     """Return why the relay must be deleted, or `None` to keep it.
 
-    It is also deleted between attempts. That frees the volume for backups, and the next relay gets fresh certificates.
+    The relay is also deleted while failed staging pods wait for their retry. That frees the volume for backups, and
+    the next relay gets fresh certificates.
     """
     restore = state.desired.restore
     if restore is None or restore.phase != "Staging" or task_of(pod, Purpose.RELAY) != restore.directory_id:
@@ -68,7 +71,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:
 
 
 def _is_node_unreachable(pod: Pod, now: datetime) -> bool:
-    """Detect a lost node. The relay has no readiness probe, so nothing else makes it unready after it has started."""
+    """Whether the relay's node is lost. The pod has no readiness probe, so only a lost node makes it unready."""
     since = pod.condition("Ready").changed_at
     is_lost = pod.container(RELAY_CONTAINER).started and not is_serving(pod, RELAY_CONTAINER)
     return is_lost and since is not None and now - since > RELAY_NODE_TIMEOUT

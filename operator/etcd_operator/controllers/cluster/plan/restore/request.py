@@ -1,6 +1,10 @@
 """Reads and validates the restore request, and evaluates the staging progress of each volume.
 
-`staging` and `cutover` act on the results, and `progress` reports them.
+Staging writes the restored data to a new directory on each member's volume, and the cutover switches the members to
+it. The modules `staging` and `cutover` act on the results of this module, and `progress` reports them.
+
+A fence is an etcd alarm that a migration raises to block writes, and lifting the fence disarms the alarm. See
+`core.etcd.fence`.
 """
 
 import hashlib
@@ -145,8 +149,8 @@ def bootstrap_history_entry(source: BackupSource) -> str:
 def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
     """Whether the backup in `spec.bootstrap.from` was skipped because retained volumes had data.
 
-    This is decided when the volumes are adopted, and read from the status afterward. The claims cannot answer this
-    later, because member replacement may recreate all of them.
+    This is decided when the volumes are adopted, and read from the status afterward. The claims are no evidence later,
+    because member replacements may have recreated all of them.
     """
     desired, status = state.desired, state.observed.cluster.status
     source = desired.spec.bootstrap.from_
@@ -211,8 +215,9 @@ def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
 def describe_unconfirmed_fence(state: ClusterState, restore: Restore) -> str | None:
     """Describe why the cutover must wait for a quorum, or return `None` if it need not.
 
-    The last reported fence may have been lifted since. A migration opens its copy only after the restore has
-    completed, so a copy that never started can be rolled back without a quorum.
+    A restore for a migration and its rollback both require a fence. Only a quorum can confirm that the fence has not
+    been lifted since the status reported it. There is one exception: a migration lifts the fence of the restored data
+    only after the restore has completed, so an incomplete restore can be rolled back without a quorum.
     """
     restored = state.desired.restored
     may_be_open = restored is not None and bool(restored.migration_fences) and restored.phase == "Completed"
@@ -223,9 +228,10 @@ def describe_unconfirmed_fence(state: ClusterState, restore: Restore) -> str | N
 
 
 def _migration_problem(state: ClusterState) -> str | None:
-    """Return why the cluster must not receive a migration's copy, or `None` if no reason is known.
+    """Return why a restore for a migration must not replace the cluster's data, or `None` if no reason is known.
 
-    Without the fence, clients could make writes that the copy then replaces at a lower revision.
+    Without a fence, clients could write to the cluster. The restore would discard those writes, and could lower the
+    revision.
     """
     members, restored = state.membership, state.desired.restored
     if members.confirmed and not migration_fences(state):
@@ -317,7 +323,7 @@ def next_retry_time(pod: Pod, restore: Restore) -> datetime:
 
 
 def _staged_fences(status: Succeeded) -> tuple[str, ...]:
-    """Parse the result of the last container. A fence that it does not report is never disarmed."""
+    """Return the fence IDs that the staging pod's last container reported. The operator disarms no other fences."""
     fences = status.result.get("fences")
     return tuple(str(fence)[:16] for fence in fences[:MAX_FENCES]) if isinstance(fences, list) else ()
 

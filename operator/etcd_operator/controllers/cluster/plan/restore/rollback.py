@@ -1,8 +1,8 @@
 """Locates the pre-restore data for a rollback, and determines whether it is readable.
 
 Every member's data is retained, and a rollback uses the readable copy with the most up-to-date log. The logs can differ
-because members stop one after another while the rest still acknowledge writes. The rollback uses another copy only if
-the data itself is damaged. The status reports this, because that copy may lack the last writes.
+because members stop one after another while the rest still acknowledge writes. The rollback falls back to the next copy
+only if the better copy is damaged. The status reports a fallback, because the next copy may lack the last writes.
 """
 
 from collections.abc import Mapping
@@ -15,8 +15,9 @@ from etcd_operator.controllers.cluster.state.records.volumes import old_data
 from etcd_operator.core.etcd.failures import PANIC_EXIT_CODE, FailureKind, diagnose_exit
 from etcd_operator.core.kube.views import Pod
 
-#: etcd failures that prove damaged data, and failures that a transient disk error can also cause.
+#: etcd failures that prove that the data is damaged.
 DAMAGED_DATA_FAILURES = {FailureKind.CORRUPT, FailureKind.LOST_ENTRIES, FailureKind.BOOTSTRAP_GUARD}
+#: Failures that a transient disk error can also cause. They count as damage only if they persist.
 AMBIGUOUS_FAILURES = {FailureKind.STORAGE, FailureKind.STOPPED, FailureKind.UNKNOWN}
 #: After this many container restarts, a failure counts as persistent.
 PERSISTENT_FAILURE_RESTARTS = 5

@@ -1,20 +1,24 @@
 """Stages the data for a restore or a rollback on the members' volumes.
 
-Each state of a restore is recorded on the ConfigMap and the StatefulSet before its work begins:
+To stage is to write the data next to a member's current data, without using it yet. The cutover then switches the
+members to the staged data (see `cutover`). Each state of a restore is recorded on the ConfigMap and the StatefulSet
+before its work begins:
 
 - Staging: Staging pods write the restored data to a new directory on each volume. The members keep serving, and other
   rules take priority. A volume that is replaced meanwhile is staged again.
 - Stopping: All volumes are staged, and the members are killed. Their data is intact, and the request can be
   withdrawn.
-- Switching: One ConfigMap write has switched the members to the restored cluster, whose IDs derive from its token. The
-  claims and the status are then updated to match.
+- Switching: One ConfigMap write has switched the members to the restored cluster. Its cluster ID and member IDs
+  derive from a new cluster token. The claims and the status are then updated to match.
 - Starting: The members start, and normal healing applies.
 - Completed: The restored data is verified.
 
 A rollback never reactivates an old directory. It restores the retained data at a revision above any that clients have
-seen. It stages only the volume of the member with the most up-to-date log, and the other members join that one.
+seen. It stages only the volume of the member with the most up-to-date log, and the others join that member.
 
-A restore for a migration replaces a fenced cluster with a fenced copy, and keeps the copy's revisions.
+An ordinary restore adds a revision bump to etcd's revision, so that clients never see the revision decrease. A restore
+for a migration keeps the backup's revisions. It requires that both the cluster and the backup have a fence, which is
+an etcd alarm that blocks writes (see `core.etcd.fence`).
 """
 
 from dataclasses import replace
@@ -95,7 +99,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> tuple[str | None, bool]:
     node_unavailable = state.observed.placement_of(member).pod_node_state in UNAVAILABLE_NODE_STATES
     if claim is None or claim.is_terminating or task_of(pod, Purpose.RESTORE) != staging_pod_mark(restore, claim):
         force = node_unavailable or state.observed.is_claim_terminating(member)
-        return "The pod belongs to an earlier attempt or to a replaced volume.", force
+        return "The pod belongs to an earlier restore attempt or to a replaced volume.", force
     node = _node_of(state, member)
     if node and pod.node not in ("", node):
         return f"Member {member} has moved to another node.", node_unavailable
@@ -143,7 +147,7 @@ def _plan_staging(state: ClusterState) -> Plan | None:
 
 
 def _retry_bootstrap_restore(state: ClusterState, restore: Restore) -> Plan:
-    """Retry a failed bootstrap from a backup. The cluster has no alternative, and the store may have been fixed."""
+    """Retry a failed bootstrap from a backup. The cluster has no other data, and the store may work again."""
     if restore.incompatible or state.observed.at - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
         return Plan(waiting=restore.problem)
     retry = replace(restore, phase="Staging", since=timestamp(state.observed.at), problem="", error_code="")
@@ -202,7 +206,7 @@ def _correct_bump(state: ClusterState, restore: Restore, volumes: list[StagingVo
     elif gap <= (MIN_GAP_REVISIONS // 2 if uses_default else 0):
         reason = "The cluster's revision has advanced too far since the restore began."
         if not uses_default:
-            # Clients would overtake the same distance again. This margin grows with every attempt.
+            # With the same bump, client writes would overtake the staged revision again. Add a growing margin.
             elapsed_seconds = (state.observed.at - datetime.fromisoformat(restore.since)).total_seconds()
             margin = max(MIN_GAP_REVISIONS, int(elapsed_seconds * CLOCK_REVISIONS_PER_SECOND))
             bump += margin

@@ -1,1 +1,1 @@
-"""Records, expands and cleans up member volumes."""
+"""Annotates, expands and cleans up member volumes."""

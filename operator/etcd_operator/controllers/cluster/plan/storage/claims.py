@@ -1,6 +1,7 @@
 """Records on each claim whose data it holds, and applies `spec.storage.deletionPolicy`.
 
-Claims outlive all other objects of a cluster, so their annotations are the record of last resort.
+Claims can outlive all other objects of a cluster. Their annotations then are the only record of the cluster, and a new
+EtcdCluster of the same name uses them to adopt the data.
 """
 
 from collections.abc import Mapping
@@ -47,7 +48,10 @@ def record_volumes(state: ClusterState) -> Plan | None:
 
 
 def record_members_on_volumes(state: ClusterState) -> Plan | None:
-    """Record the member list on each claim after a membership change. Adoption starts exactly these members."""
+    """Record the member list on each claim after a membership change.
+
+    An EtcdCluster that later adopts the claims starts exactly these members.
+    """
     desired = state.desired
     joining = any(desired.member_record(member).joining for member in desired.members)
     if not desired.bootstrapped or not state.membership.confirmed or joining:
@@ -104,7 +108,7 @@ def _retire_claim(state: ClusterState, member: str, claim: Claim) -> Step | None
     if should_delete and state.membership.has_corruption_alarm:
         return None  # The removed member may have the only correct data.
     if should_delete and not dirs:
-        # A claim with a cluster ID has served, even if a quorum recovery marked it as removed.
+        # A claim with a cluster ID has held a member's data, even if a quorum recovery marked the member as removed.
         never_served = not claim_annotations.get(n.CLUSTER_ID) and state.desired.uid in owner_uids(claim)
         if not (same_cluster or never_served or _was_kept_only_for_old_data(state, claim_annotations)):
             return None
@@ -115,7 +119,7 @@ def _retire_claim(state: ClusterState, member: str, claim: Claim) -> Step | None
     if not should_delete:
         reason = f"Member {member} was removed, and spec.storage.deletionPolicy is Retain."
         return Annotate.of(claim, reason, annotations=updates)
-    # The member's last directory may be deleted with the volume. Older directories keep their retention period.
+    # The member's last directory gets no retention period. The claim is deleted once the older directories expire.
     updates |= reserve_directory(claim_annotations, claim_annotations[n.DIRECTORY_ID_ANNOTATION])
     reason = f"Member {member} was removed. Its old data ({', '.join(dirs)}) is kept for spec.healing.oldDataRetention."
     return Annotate.of(claim, reason, annotations=updates)

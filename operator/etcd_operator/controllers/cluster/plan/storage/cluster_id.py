@@ -1,4 +1,8 @@
-"""Records a new etcd cluster ID after a restore or a quorum recovery."""
+"""Records a new etcd cluster ID after a restore or a quorum recovery.
+
+The ID is stored in the ConfigMap, the StatefulSet, the claims and the status. These copies are called records. Before
+the ID changes, the new data has been staged: written to a new data directory next to the old one.
+"""
 
 from collections.abc import Mapping
 
@@ -18,7 +22,7 @@ from etcd_operator.core.kube import names as n
 
 
 def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
-    """Write a new cluster ID to every record before a member starts, so that any one record can be lost later.
+    """Write a new cluster ID to every record before a member starts, so that losing one record later does no harm.
 
     Returns `None` when all records agree. `operation` is the prefix of progress messages.
     """
@@ -37,7 +41,7 @@ def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
 
 
 def finish_recording_cluster_id(state: ClusterState) -> Plan | None:
-    """Finish updating the claims if the ConfigMap and the StatefulSet were lost in the middle of a cutover."""
+    """Finish updating the claims if the ConfigMap and the StatefulSet were lost while the new ID was being recorded."""
     if state.desired.is_switching:
         return None  # `record_new_cluster_id` updates the StatefulSet before the volumes.
     steps = _annotate_claims(state, include_unrecorded=False) if replaced_ids(state.observed) else ()
@@ -45,7 +49,7 @@ def finish_recording_cluster_id(state: ClusterState) -> Plan | None:
 
 
 def claims_have_new_cluster_id(state: ClusterState) -> bool:
-    """Whether every staged volume records the new cluster ID."""
+    """Whether the new cluster ID is recorded on every claim that needs it."""
     return not _annotate_claims(state, include_unrecorded=True)
 
 
@@ -76,7 +80,8 @@ def _annotate_claims(state: ClusterState, *, include_unrecorded: bool) -> tuple[
             continue
         reason = f"The volume now belongs to etcd cluster {desired.cluster_id}. Its previous data is retained."
         steps.append(Annotate.of(claim, reason, annotations=wanted))
-    # Members come first. If only a removed member's volume had the new cluster ID, no volume could be adopted.
+    # Annotate the current members' claims first. If only a removed member's claim had the new cluster ID and the
+    # EtcdCluster were recreated, there would be no claim from which to start a member.
     member_steps = [step for step in steps if desired.names.member_of_claim(step.name) in desired.members]
     return tuple(member_steps or steps)
 
@@ -86,7 +91,8 @@ def _with_unused_directory(
 ) -> Mapping[str, str]:
     """Return the claim's annotations, with an unused data directory listed for cleanup.
 
-    In a cluster that is created from a backup, etcd leaves this directory behind when the bootstrap guard stops it.
+    In a cluster that is created from a backup, etcd starts before the data is staged. It exits because its data
+    directory is empty (the bootstrap guard, see `resources.config_map`), and leaves that directory behind.
     """
     restored = desired.restored
     if restored is None or restored.previous_cluster_id:

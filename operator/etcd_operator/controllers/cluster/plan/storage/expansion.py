@@ -47,7 +47,7 @@ from etcd_operator.core.problem import sentences
 #: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
 #: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
 EXPANSION_UNSUPPORTED_MESSAGE = "must support resize"
-#: How long a rejection stays valid. Quotas and StorageClasses can change.
+#: How long to wait before a rejected expansion is requested again. Quotas and StorageClasses can change.
 EXPANSION_RETRY_INTERVAL = timedelta(minutes=5)
 #: Claim conditions that report a failed expansion.
 RESIZE_ERRORS = {"ControllerResizeError", "NodeResizeError"}
@@ -67,10 +67,10 @@ def expand_volumes(state: ClusterState) -> Plan | None:
 
 
 def restart_members_on_expanded_volumes(state: ClusterState) -> Plan | None:
-    """Restart the members that a full volume has stopped, once the volume has grown. They serve no clients.
+    """Restart the members that a full volume has stopped, once the volume has been expanded.
 
-    The kubelet would wait for up to five minutes before it retries. Some drivers also resize the file system only
-    when a new pod mounts it.
+    The restart is safe, because these members serve no clients. Without it, the kubelet would wait for up to five
+    minutes before it restarts the container. Some drivers also resize the file system only when a new pod mounts it.
     """
     steps: list[Step] = []
     claims = _claims(state)
@@ -89,7 +89,7 @@ def restart_members_on_expanded_volumes(state: ClusterState) -> Plan | None:
 
 
 def _awaits_mount(claim: Claim, pod: Pod) -> bool:
-    """Whether the volume was expanded after the pod mounted it, and its file system has not followed yet."""
+    """Whether the volume was expanded after the pod mounted it, and its file system has not been resized yet."""
     pending = claim.condition("FileSystemResizePending")
     return pending.status == "True" and pending.changed_at is not None and pod.created_at < pending.changed_at
 
@@ -97,7 +97,8 @@ def _awaits_mount(claim: Claim, pod: Pod) -> bool:
 def recreate_stateful_set(state: ClusterState) -> Plan | None:
     """Delete the StatefulSet and orphan its pods if its immutable claim template is too small or has old metadata.
 
-    The next reconcile recreates it. The ConfigMap and the claims have copies of all its records.
+    The next reconcile recreates the StatefulSet. The ConfigMap and the claims have copies of the state that is stored
+    in its annotations.
     """
     live = state.observed.stateful_set
     is_outdated = _is_template_small(state) or has_outdated_claim_metadata(state)
@@ -137,7 +138,7 @@ def resize_volumes_of_missing_members(state: ClusterState) -> Plan | None:
     """Before a removed member is added again, expand its claim, or delete the claim if it cannot expand.
 
     The claim is deleted only while all voters are healthy and caught up. The pod is deleted too, because a restarted
-    container would read the new configuration and start the new member on the old volume (observed).
+    container would read the new configuration and start the new member on the old volume.
     """
     if not state.membership.confirmed or _waits_for_spec(state):
         return None
@@ -286,7 +287,8 @@ def _expand_claim(state: ClusterState, claim: Claim) -> ExpandVolume:
 def _is_safe_to_delete(state: ClusterState, member: str) -> bool:
     """Whether the volume holds only the data of a member that etcd has removed, and all voters have that data.
 
-    This is not known for a volume that has no record, or the record of another cluster or of a scaled-down member.
+    The result is false if the claim's annotations are missing, name another etcd cluster, or belong to a member that a
+    scale-down removed.
     """
     members = state.membership
     if members.list is None or members.has_corruption_alarm or not _holds_only_known_data(state, member):
@@ -333,7 +335,10 @@ def _waits_for_spec(state: ClusterState) -> bool:
 
 
 def _waits_for_other_operation(state: ClusterState) -> bool:
-    """Whether a membership change or restart must finish first, unless a full volume may be what blocks it."""
+    """Whether a membership change or a rolling restart must finish before a volume or the StatefulSet is replaced.
+
+    If an undersized volume is full, it may be what blocks those operations. Then only member additions come first.
+    """
     small = _small_claims(state)
     if any(member.is_disk_full and member.name in small for member in state.membership.members):
         joining = [learner for learner in state.membership.learners if not learner.is_disk_full]
@@ -354,7 +359,10 @@ def _replacement_blocker(state: ClusterState, member: MemberState) -> str | None
 
 
 def _replication_problem(state: ClusterState, members: tuple[MemberState, ...]) -> str | None:
-    """Return why a member may lack data, ignoring full ones. `None` means that all are caught up and have quorum."""
+    """Return why one of the members may lack data, or `None` if all are caught up and the quorum is confirmed.
+
+    Members with a full volume are ignored.
+    """
     for member in members:
         if member.is_disk_full:
             continue

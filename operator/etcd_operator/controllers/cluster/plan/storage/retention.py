@@ -1,8 +1,9 @@
 """Tracks the old data directories on each volume, and deletes them after `spec.healing.oldDataRetention`.
 
-A claim annotation lists the directories and when their retention began. They are deleted only while all members are
-healthy, because users need old data when something is wrong. The cleanup pod never blocks other work: it is deleted
-as soon as another operation is needed.
+A replacement, a restore or a quorum recovery gives a member a new data directory, and leaves the old one on the volume.
+A claim annotation lists the old directories and when their retention began. The directories are deleted only while all
+members are healthy, because users need old data when something is wrong. A cleanup pod does the deletion. That pod
+never blocks other work: it is deleted as soon as another operation is needed.
 """
 
 from collections.abc import Iterable, Mapping
@@ -39,7 +40,10 @@ def retain_previous_directory(claim_annotations: Mapping[str, str], directory_id
 
 
 def reserve_directory(claim_annotations: Mapping[str, str], directory_id: str) -> dict[str, str]:
-    """Return the annotation update that registers a directory before it is created. Empty if it is registered."""
+    """Return the annotation update that lists a directory as old data without a retention period.
+
+    The directory does not have to exist yet. The update is empty if the directory is already listed.
+    """
     retained_since = old_data(claim_annotations)
     if directory_id in retained_since:
         return {}
@@ -104,7 +108,7 @@ def describe_cleanup_problem(state: ClusterState) -> str | None:
 
 
 def _record_deletion(state: ClusterState, pod: Pod, deleted: list[str]) -> Step | None:
-    """Remove directories from the claim's record. Returns `None` if that is done or the claim was replaced."""
+    """Remove deleted directories from the claim's annotation. `None` if already done or if the claim was replaced."""
     volume = next(volume for volume in pod.spec["volumes"] if volume["name"] == "data")
     claim = state.observed.objects.claims.get(volume["persistentVolumeClaim"]["claimName"])
     if claim is None or claim.created_at > pod.created_at:
@@ -140,7 +144,7 @@ def _data_deletion_reason(state: ClusterState, claim: Claim, directories: Iterab
     retained_since = old_data(claim.annotations)
     retention_period = state.observed.cluster.spec.healing.old_data_retention
     aged = f"The retention period in spec.healing.oldDataRetention ({retention_period}) has expired."
-    unused = "A restore left data that was never used."
+    unused = "The data has no retention period, because a restore, a recovery or a scale-down left it behind."
     causes = {unused if retained_since.get(directory) == NO_RETENTION_TIMESTAMP else aged for directory in directories}
     return " ".join(sorted(causes))
 
@@ -179,7 +183,7 @@ def _is_cleanup_safe(state: ClusterState, target: MemberState) -> bool:
     if members.has_corruption_alarm or members.fences or desired.is_recovering:
         return False
     if desired.restore is not None and desired.restore.phase != "Failed":
-        return False  # The restore is staging directories or reading retained data.
+        return False  # The restore is writing new data directories or reading old ones.
     if desired.restored is not None and desired.restored.phase not in ("Completed", "Failed"):
         return False  # A rollback would need the old data.
     is_full = target.has_problem(Reason.DISK_FULL)

@@ -1,10 +1,19 @@
 """Rotates a CA while members and clients keep running.
 
-etcd loads its trusted CAs only at startup, but loads its certificate at every handshake. A rotation therefore consists
-of two rolling restarts, with new certificates issued between them. Each phase is one write to the CA's Secret (see
-`state.ca`). Other rules then update the bundles, issue certificates and restart members. The next phase begins when TLS
-handshakes show that all members accept the new CA, or present a certificate from it. Clients cannot be probed, so they
-get a grace period. Bound API servers report their progress, so the rotation waits for them until the user forces it.
+etcd loads its trusted CAs only at startup, but loads its certificate at every handshake. A rotation therefore has three
+phases (see `state.ca`):
+
+1. TRUST: A rolling restart makes the members trust the new CA as well as the old one.
+2. REISSUE: The new CA issues all certificates again.
+3. DROP: A second rolling restart makes the members stop trusting the old CA.
+
+This module begins each phase with one write to the CA's Secret. Other rules then update the CA bundles, issue
+certificates and restart members. TRUST ends when TLS handshakes show that all members accept the new CA, and REISSUE
+ends when all members present a certificate from the new CA. The operator cannot test clients in this way, so they get a
+grace period. The API servers of ApiServerBindings report their progress, so the rotation waits for them unless the user
+forces it to continue.
+
+Peer and client traffic have separate CAs. `side` says which of the two is meant.
 """
 
 from datetime import datetime, timedelta
@@ -39,7 +48,7 @@ from etcd_operator.core.problem import list_names, sentences
 
 #: The order of rotation when both CAs are due.
 ROTATION_ORDER: tuple[Side, ...] = ("client", "peer")
-#: Tenants can create any number of bindings, and the size of a status is limited.
+#: How many ApiServerBindings the status names. Tenants can create any number, and the size of a status is limited.
 MAX_REPORTED_BINDINGS = 10
 PHASE_COMPLETE_MESSAGES = {
     Phase.TRUST: "All members trust the new CA, which now issues the certificates.",
@@ -56,7 +65,8 @@ def rotate_cas(state: ClusterState) -> Plan | None:
     rotating_ca = state.rotating_ca
     if rotating_ca is None:
         return _begin(state, ROTATION_ORDER)
-    # A rotation cannot finish if its issuer has another CA by now, or failed and was removed from the spec.
+    # A rotation to a cert-manager issuer's CA cannot finish if the issuer has since switched to a different CA, or if
+    # the user has removed the issuer from the spec. Start a new rotation in that case.
     if isinstance(rotating_ca.newest, IssuerCA) and ca_rotation_reason(state, rotating_ca.side):
         return _begin(state, (rotating_ca.side,))
     if next_phase_blocker(state, rotating_ca):
@@ -179,11 +189,15 @@ def _member_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
 
 
 def client_rotation_status(state: ClusterState) -> ClientCARotation | None:
-    """Return the state of a client CA rotation in the phases that depend on bindings, otherwise `None`."""
+    """Return the status of a client CA rotation in the TRUST or REISSUE phase, otherwise `None`.
+
+    Only these phases wait for ApiServerBindings.
+    """
     ca = state.rotating_ca
     if ca is None or ca.side != "client" or ca.phase is Phase.DROP:
         return None
-    # The bundle is the same in both phases and differs in the next rotation, so a request applies to one rotation.
+    # The CA bundle is the same in both phases and differs in the next rotation. Its digest therefore identifies this
+    # rotation, and the annotation that forces this rotation cannot force a later one.
     rotation_id = ca_bundle_digest(ca.trust_bundle)
     return ClientCARotation(
         id=rotation_id,
@@ -205,8 +219,8 @@ def describe_stalled_rotation(state: ClusterState) -> str | None:
     return sentences(
         f"The client CA rotation has stalled for more than {timeout}, and the old CA is still trusted.",
         _describe_outdated_bindings(state, ca),
-        f"Repair them, or set the annotation {n.FORCE_CA_ROTATION}={rotation.id} to continue without them.",
-        "They then lose access to etcd until they restart.",
+        f"Repair the API servers, or set the annotation {n.FORCE_CA_ROTATION}={rotation.id} to continue without them.",
+        "If you set the annotation, those API servers lose access to etcd until they restart.",
     )
 
 
@@ -225,9 +239,10 @@ def _describe_outdated_bindings(state: ClusterState, rotating_ca: StoredCA) -> s
 
 
 def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:
-    """Whether all Secrets of the side have this phase's CA bundle and a certificate from its signing CA.
+    """Whether all certificate Secrets of the side have this phase's CA bundle and a certificate from its signing CA.
 
-    In the TRUST phase, an issuer may be unable to sign with the old CA. Missing or damaged client Secrets must wait.
+    The TRUST phase is less strict if the old CA belongs to a cert-manager issuer, which may no longer be able to sign
+    with that CA. Secrets without a valid certificate are then skipped. They get a certificate in the REISSUE phase.
     """
     if rotating_ca.phase is Phase.TRUST and isinstance(rotating_ca.signer, IssuerCA):
         bundle = rotating_ca.trust_bundle
@@ -276,7 +291,7 @@ def _client_deadline(state: ClusterState, side: Side) -> datetime | None:
     """Return when the clients' grace period ends, or `None` if no client uses this CA."""
     if side == "peer":
         return None
-    # An invalid time counts as now until it is repaired, so that no grace period is cut short.
+    # A missing or invalid issue time counts as now until another rule repairs it, so no grace period is cut short.
     secrets = filter(None, _leaf_secrets(state, side)[1:])
     issue_times = [timestamp_or(annotations_of(live).get(n.ISSUED_AT), state.observed.at) for live in secrets]
     grace = state.desired.spec.tls.client.rotation_grace_period

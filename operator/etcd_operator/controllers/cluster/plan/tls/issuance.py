@@ -1,10 +1,12 @@
 """Determines which CAs and certificates must be issued.
 
-A CA is created once and replaced only by a rotation (see `ca_rotation`). A lost key is restored from the operator's
-cached copy. Without that copy, the existing certificates stay in place, because members would reject those of a new CA.
-An expired CA is the exception. Nothing accepts it, so it is replaced immediately and all members restart together.
+A CA is created once and replaced only by a rotation (see `ca_rotation`). A lost CA key is restored from the operator's
+cached copy. Without that copy, the existing certificates stay in place, because members would reject certificates from
+a new CA. An expired CA is the exception. Nothing accepts it, so it is replaced immediately and all members restart
+together.
 
-If the CA belongs to a cert-manager issuer, `requests` asks for the certificates, and this module stores the answers.
+If the CA belongs to a cert-manager issuer, the module `requests` asks for the certificates, and this module stores the
+issuer's answers. Peer and client traffic have separate CAs. `side` says which of the two is meant.
 """
 
 from collections.abc import Mapping
@@ -45,8 +47,9 @@ from etcd_operator.core.pki.inspection import inspect, needs_renewal
 from etcd_operator.core.pki.issuing import KeyPair
 from etcd_operator.core.problem import Problem
 
-#: Under clock skew, renewal uses the later clock only if this fraction of a new certificate's lifetime would outlast
-#: the current certificate. Otherwise a clock that is always ahead would cause endless renewals.
+#: If the clocks of the operator and the API server differ, the later clock decides when a renewal is due, but only if
+#: the current certificate expires within this fraction of a full lifetime by the earlier clock. Without that condition,
+#: a clock that is always ahead would cause endless renewals.
 SKEWED_RENEWAL_LIFETIME_FRACTION = 0.9
 
 
@@ -74,8 +77,8 @@ def has_usable_member_certificate(observed: Observation, desired: DesiredCluster
 def lost_ca_secrets(observed: Observation, desired: DesiredCluster) -> tuple[str, ...]:
     """Return the names of CA Secrets that are missing, invalid or overwritten while their certificates are in use.
 
-    Only a rotation fixes this. An immediate replacement would lock out everything that trusts the old CA.
-    An issuer's CA is lost only if the issuer now signs with another one.
+    Only a rotation fixes a lost CA, because an immediate replacement would lock out everything that trusts the old CA.
+    The CA of a cert-manager issuer counts as lost only if the issuer now signs with a different CA.
     """
     return tuple(
         ca_secret_name(desired, side)
@@ -121,9 +124,11 @@ def _ca_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...
 
 
 def _update_issuer_ca(observed: Observation, desired: DesiredCluster, current: StoredCA) -> tuple[Step, ...]:
-    """Store an answer from the same CA, or replace an issuer's CA in one step if a rotation cannot work or is needless.
+    """Return the steps that update the stored CA of a cert-manager issuer without a rotation.
 
-    A rotation needs healthy members. With expired certificates they are not, and the old CA may never sign again.
+    If the issuer answered with the same CA, the operator's renewed certificate is stored. The CA is replaced in one
+    step in two cases. Before the bootstrap, no rotation is needed. After the members' certificates have expired, a
+    rotation cannot work, because it needs healthy members and the old CA may never sign again.
     """
     side = current.side
     offered = offered_ca(observed, desired, side)
@@ -147,9 +152,11 @@ def _latest_time(observed: Observation) -> datetime:
 
 
 def _replace_ca(observed: Observation, desired: DesiredCluster, expired: StoredCA, reason: str) -> tuple[Step, ...]:
-    """Replace a CA in one step with the next CA of an active rotation, the user's CA, or a new CA, in that order.
+    """Replace a CA in one step, without a rotation.
 
-    Returns no steps while the user's CA has also expired, or the issuer has not offered another one.
+    The replacement is the first of these that exists: the next CA of an active rotation, the user's CA, the issuer's
+    CA, or a generated CA. No CA is generated if the spec names a CA Secret or an issuer. There are then no steps until
+    that source provides a usable CA.
     """
     side, now = expired.side, earliest_time(observed)
     name = ca_secret_name(desired, side)
@@ -180,7 +187,10 @@ def store_provided_ca(observed: Observation, desired: DesiredCluster, new_ca: St
 
 
 def store_issuer_ca(observed: Observation, desired: DesiredCluster, new_ca: StoredCA) -> Apply:
-    """Return the step that stores the issuer's answer in the cluster's CA Secret. It fulfills a rotation request."""
+    """Return the step that stores the issuer's CA in the cluster's CA Secret.
+
+    The step also marks a rotation that the user requested by annotation as started.
+    """
     side, name = new_ca.side, ca_secret_name(desired, new_ca.side)
     request = requested_rotation(observed, side)
     rotation = {rotate_annotation(side): request} if request else {}
@@ -264,7 +274,8 @@ def leaf_certificate_steps(
             data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **extra_data}
             manifest = secret(desired, request.secret, data, issued_at=timestamp(observed.at))
             return (Apply(manifest=manifest, absent=True, reason=f"{reason} Storing the issuer's certificate."),)
-        # The other keys do not wait for the issuer, unless the new bundle would reject the current certificate.
+        # While the issuer has not answered, still update the Secret's other entries, unless the new CA bundle would
+        # reject the current certificate.
         if key_pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""), signer.trust_bundle):
             return ()
     if all(data.get(key) == value for key, value in extra_data.items()):
@@ -284,8 +295,9 @@ def _amendable_certificate(
     """Return the existing certificate and key if only the certificate's names must change.
 
     etcd reads the certificate and then the key at every handshake (NewCert in client/pkg/tlsutil). The handshake fails
-    if the kubelet mounts a new pair in between. Names change just when a new cluster gets its first clients, so that
-    change keeps the key. It also keeps the expiry, so that the key is still replaced on schedule.
+    if the kubelet mounts a new pair between the two reads. The names change just when a new cluster gets its first
+    clients, so a change of names keeps the key. It also keeps the expiry, so that the key is still replaced on
+    schedule.
     """
     data = observed.objects.secret_data(request.secret)
     current = KeyPair(cert_pem=data.get("tls.crt", b""), key_pem=data.get("tls.key", b""))
@@ -336,7 +348,8 @@ def _replacement_reason(
             return f"Secret {request.secret} needs a certificate from the new {request.side} CA."
         return f"Secret {request.secret} is invalid: {problem}."
     info, lifetime = inspect(certificate), timedelta(seconds=desired.spec.tls.certificate_duration.total_seconds())
-    # This renews all certificates after a rotation request or a change of the issuer, even if the root CA is the same.
+    # A certificate that is older than the operator's own is renewed. This renews all certificates after a rotation
+    # request or a change of the issuer, even if the root CA stays the same.
     if isinstance(signer.signer, IssuerCA) and info.not_before < inspect(signer.signer.operator.cert_pem).not_before:
         return f"The {request.side} certificates are being renewed, including the one in Secret {request.secret}."
     lasts_longer = earliest_time(observed) + SKEWED_RENEWAL_LIFETIME_FRACTION * lifetime > info.not_after

@@ -30,7 +30,7 @@ def issue_certificates(state: ClusterState) -> Plan | None:
 
 
 def renew_client_certificate(state: ClusterState) -> Plan | None:
-    """Keep an existing client Secret valid while a rejected write blocks `publish_access`."""
+    """Renew the existing default client Secret, even while a rejected write blocks `workload.publish_access`."""
     desired = state.desired
     if not desired.bootstrapped or desired.names.client_access not in state.observed.objects.secrets:
         return None
@@ -40,9 +40,10 @@ def renew_client_certificate(state: ClusterState) -> Plan | None:
 def refresh_certificates(state: ClusterState) -> Plan | None:
     """Annotate the pods, so that the kubelet mounts changed certificates immediately instead of within 90 s.
 
-    The annotation changes again a little later, because a busy kubelet may not have had the new Secrets the first time.
-    If the old ones were damaged, no new client can connect until then (observed for 90 s). The rule compares the
-    timestamps of Secret and pod, so clock skew can cause that delay or an extra write.
+    The annotation changes again after SECRET_PROPAGATION_DELAY, because a busy kubelet may not have seen the new
+    Secrets at the first change. If the old Secrets were damaged, no new client could then connect for up to 90 s. The
+    rule compares the Secrets' issue time with the pod's creation time, so clock skew can cause that delay or an extra
+    write.
     """
     desired, issued_at = state.desired, _last_issued_at(state)
     fingerprint = ".".join(digest(secret.raw["data"])[:8] for secret in _mounted_secrets(state) if secret is not None)
@@ -77,9 +78,9 @@ def restart_all_after_ca_loss(state: ClusterState) -> Plan | None:
     Members with different peer CAs cannot communicate, and members with the wrong client CA reject all clients. There
     is no availability to protect, so a rolling restart would only be slower.
 
-    After bootstrap, the rule requires proof, and a timeout is not proof. Either quorum is lost, all members reject the
-    operator's certificate, or the old CA has expired. After expiry, existing connections may still hold a quorum, but
-    no member can reconnect.
+    After the bootstrap, the rule requires proof of the outage, and a timeout is not proof. One of these must be true:
+    quorum is lost, all members reject the operator's certificate, or the old CA has expired. After the expiry, existing
+    connections may still hold a quorum, but no member can reconnect.
     """
     desired, members = state.desired, state.membership
     if desired.bootstrapped and desired.in_memory:
@@ -119,7 +120,7 @@ def restart_member_with_stale_client_ca(state: ClusterState) -> Plan | None:
 
 
 def _checked_restarts(state: ClusterState, steps: tuple[Delete, ...]) -> Plan:
-    """Check admission first, because these members may still serve existing connections."""
+    """Return a plan that deletes the pods only if admission checks pass, because they may still serve connections."""
     names = {step.name for step in steps}
     members = [member for member in state.membership.members if member.name in names]
     return with_checks(state, Plan(steps=steps), (check for member in members for check in pod_checks(state, member)))

@@ -1,7 +1,8 @@
 """Keeps one cert-manager CertificateRequest for each certificate that an issuer must sign.
 
-The private keys are stored first, so that an answer survives a restart of the operator. `issuance` and `ca_rotation`
-use the answers. A request and its key are deleted when they are no longer needed, so none exists in steady state.
+The private keys are stored in a Secret before the requests are created, so that an issued certificate is still usable
+after a restart of the operator. `issuance` and `ca_rotation` use the issuer's answers. A request and its key are
+deleted when they are no longer needed, so no request exists in steady state.
 """
 
 from dataclasses import dataclass
@@ -37,7 +38,8 @@ from etcd_operator.core.problem import Problem
 PENDING_GRACE_PERIOD = timedelta(seconds=30)
 #: How long a denied, failed or unusable request is kept. cert-manager never retries one, so it is then created again.
 RETRY_DELAY = timedelta(minutes=5)
-#: Limits the requests to an issuer that alternates between CAs.
+#: How long after a write of the CA Secret a certificate from a different CA is not taken as a CA change. This limits
+#: the requests to an issuer that alternates between CAs.
 MIN_CA_REQUEST_INTERVAL = timedelta(minutes=1)
 
 
@@ -121,7 +123,11 @@ def _leaves(state: ClusterState, side: Side) -> list[LeafRequest]:
 def _must_ask_for_ca(
     state: ClusterState, request: IssuerRequest, stored: StoredCA | None, leaves: list[_Needed]
 ) -> bool:
-    """Whether the CA of the spec's issuer is unknown, is due to be checked, or has evidently changed."""
+    """Whether the operator must request a certificate for itself to learn which CA the spec's issuer signs with.
+
+    That is the case if the CA is unknown, a renewal or a requested rotation is due, or the issuer has signed another
+    certificate with a different CA.
+    """
     observed, desired, side = state.observed, state.desired, request.leaf.side
     newest = stored.newest if stored else None
     if not isinstance(newest, IssuerCA) or newest.issuer != request.issuer:
@@ -148,7 +154,7 @@ def members_await_issuer(state: ClusterState) -> bool:
 
 
 def wait_for_certificates(state: ClusterState) -> Plan | None:
-    """Keep reading the CertificateRequests until they are answered. They are not watched."""
+    """Wait until all CertificateRequests are answered. Waiting makes the controller poll, since it has no watch."""
     return Plan.wait_if(next((item.problem.message for item in _needed_requests(state) if item.problem), None))
 
 
@@ -172,7 +178,10 @@ def describe_request_problem(state: ClusterState) -> str | None:
 
 
 def _awaits_rotation(state: ClusterState, item: _Needed) -> bool:
-    """Whether the next CA is about to issue this certificate, so that the status reports the rotation instead."""
+    """Whether the new CA of an active rotation is about to issue this certificate.
+
+    The status then reports the rotation instead of the request's problem.
+    """
     rotating_ca, leaf = state.rotating_ca, item.request.leaf
     if rotating_ca is None or rotating_ca.next is None or rotating_ca.side != leaf.side:
         return False

@@ -1,6 +1,6 @@
-"""Builds the pods of a quorum recovery.
+"""Builds the pods of a quorum recovery, which restarts the cluster from the data of one member.
 
-They mount a member's volume while the StatefulSet has no replicas.
+Each pod mounts a member's volume while the StatefulSet has no replicas.
 """
 
 from dataclasses import replace
@@ -27,8 +27,8 @@ from etcd_operator.core.kube.names import CONFIG_LOOKUP_PATH, Manifest
 def recovery_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifest:
     """Build the pod that makes the member the only one of its cluster. `image` is the agent image.
 
-    The pod is based on the member's template, including the overlay, without sidecars. An init container marks the
-    whole log as committed, because etcd would drop uncommitted entries. etcd then starts with `RECOVERY_FILE`.
+    The pod is based on the member's template, including `spec.podTemplate`, without sidecars. An init container marks
+    the whole log as committed, because etcd would drop uncommitted entries. etcd then starts with `RECOVERY_FILE`.
     Readiness proves success: a single member answers a linearizable read only if there is no other voter.
     """
     names, member = desired.names, recovery.member
@@ -47,7 +47,10 @@ def recovery_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Man
 
 
 def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifest:
-    """Build the pod that copies the member's data to a new directory with a higher revision, as a rollback does."""
+    """Build the pod that copies the member's data to a new directory and raises its etcd revision.
+
+    Clients may have seen revisions that this member never received, so the recovered data must start above them.
+    """
     member = recovery.member
     spec_revision = desired.revision_of(member)
     copy = Restore(

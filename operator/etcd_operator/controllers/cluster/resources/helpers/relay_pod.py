@@ -1,6 +1,8 @@
-"""Builds the relay pod, which mounts a backup's volume and serves the backup to the staging pods.
+"""Builds the relay pod, which makes a backup on a volume available to all members during a restore.
 
-The scheduler selects a node that can mount the volume. The pod runs `agent.restore.relay`.
+The relay pod mounts the backup's volume and serves the file over the network. Its clients are the staging pods, which
+write the restored data to the members' volumes (see `staging_pod`). The scheduler selects a node that can mount the
+backup's volume. The pod runs `agent.restore.relay`.
 """
 
 import json

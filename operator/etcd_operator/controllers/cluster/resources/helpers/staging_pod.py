@@ -1,10 +1,11 @@
-"""Builds the pods that stage restored data in a new directory on a member's volume, while the member keeps serving.
+"""Builds the staging pods, which write restored data to a new directory on a member's volume.
 
-The containers run in order: one downloads the snapshot, `etcdutl` restores it for this member, and the last one renames
-the complete directory. See `agent.restore.stage`.
+The member keeps serving from its current directory meanwhile. The containers run in order: one downloads the snapshot,
+`etcdutl` restores it for this member, and the last one renames the complete directory. See `agent.restore.stage`.
 
-A rollback takes its snapshot from a standalone etcd on the pre-restore data, because the last writes may exist only in
-the log. Before that, log reader pods determine which member's data to use.
+A rollback returns to the data from before the last restore. It takes its snapshot from a standalone etcd on that data,
+because the last writes may exist only in the write-ahead log. Before that, log reader pods report each member's last
+log entry, to determine which member's data to use.
 """
 
 from dataclasses import dataclass, replace
@@ -37,7 +38,8 @@ FETCH_CONTAINER = "fetch"
 SOURCE_CONTAINER = "source"
 #: Runs etcdutl.
 RESTORE_CONTAINER = "restore"
-#: Exits last, when the directory is complete, and reports the fences in it.
+#: Exits last, when the directory is complete. It reports the alarms in the data with which a migration blocked writes
+#: (see `core.etcd.fence`).
 FINISH_CONTAINER = "finish"
 #: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
 _CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
@@ -190,7 +192,7 @@ def _stage_container(
 def _standalone_etcd(desired: DesiredCluster, directory: str, tls: str) -> Manifest:
     """Build a sidecar that runs a single-member etcd on `directory`, which remains a valid data directory.
 
-    It has the bootstrap guard, so it exits if the directory is empty.
+    The flags make etcd exit if the directory is empty. See the bootstrap guard in `resources.config_map`.
     """
     command = etcd_command(
         desired.spec.version,

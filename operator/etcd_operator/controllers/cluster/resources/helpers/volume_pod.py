@@ -1,4 +1,8 @@
-"""Builds the helper pods that work on a member's volume, as the member's user and on its node."""
+"""Builds the helper pods that work on a member's volume, as the member's user and on its node.
+
+A helper pod performs one task for the operator, such as deleting old data. Its containers use the etcd image or the
+agent image, which contains `etcd_operator.agent`.
+"""
 
 from collections.abc import Collection, Sequence
 
@@ -22,7 +26,8 @@ SMALL_LIMITS = {"cpu": "1", "memory": "128Mi"}
 _DEFAULT_LIMITS = {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"}
 #: The fields of a member's pod that let a helper run on the same node and write to the volume.
 _INHERITED_POD_FIELDS = ("securityContext", "hostUsers", "tolerations")
-#: A helper on a member's volume takes these fields only from the member. etcd cannot read another user's files.
+#: The user's helper settings cannot override these fields. The helper must run where the volume is, and as the member's
+#: user, because etcd cannot read another user's files.
 _MEMBER_FIELDS = (*_INHERITED_POD_FIELDS, "nodeSelector", "affinity", "topologySpreadConstraints")
 
 
@@ -80,7 +85,7 @@ def _node_constraints(member_spec: Manifest) -> Manifest:
 
 
 def etcd_container(desired: DesiredCluster) -> Manifest:
-    """Return the etcd container of the member template, including the user's overlay."""
+    """Return the etcd container of the member template, including the changes from `spec.podTemplate`."""
     containers: Sequence[Manifest] = stateful_set(desired)["spec"]["template"]["spec"]["containers"]
     return next(container for container in containers if container["name"] == "etcd")
 

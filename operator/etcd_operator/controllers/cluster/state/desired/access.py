@@ -28,11 +28,15 @@ def is_compaction_disabled(spec: EtcdClusterSpec) -> bool:
 
 
 def compaction_problems(observed: Observation) -> list[str]:
-    """Return a message if the spec disables the compaction that confined API servers rely on."""
+    """Return a message if the spec disables automatic compaction while API servers depend on it.
+
+    With access control, an API server can access only its own key prefix, and etcd does not let it compact.
+    """
     spec = observed.cluster.spec
     if not (spec.access_control.enabled and is_compaction_disabled(spec) and stored_identities(observed)):
         return []
     return [
-        "The field spec.options.autoCompaction.mode cannot be Disabled while access control confines API servers. "
-        "They cannot compact, so the database would reach its quota. Set it to Periodic or Revision."
+        "The field spec.options.autoCompaction.mode cannot be Disabled while access control confines API servers "
+        "to their key prefixes. They cannot compact etcd's history, so the database would reach its quota. Set the "
+        "field to Periodic or Revision."
     ]

@@ -1,4 +1,8 @@
-"""Reconstructs the applied spec from retained claims or the status, after the ConfigMap and StatefulSet were lost."""
+"""Reconstructs the spec that the members ran, when the ConfigMap and the StatefulSet that stored it are gone.
+
+The sources are the annotations on retained PersistentVolumeClaims, or the status. Adoption means that an EtcdCluster
+starts on the data of such claims.
+"""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -13,7 +17,8 @@ from etcd_operator.core.kube.names import MAX_MEMBERS
 def adopted_spec(observed: Observation, records: Mapping[str, VolumeRecord]) -> EtcdClusterSpec:
     """Return the user's spec with the member count, version and TLS modes that the retained claims record.
 
-    Another version or member count would be an uncoordinated upgrade or resize. The TLS modes are part of the URLs.
+    Starting with another version or member count would upgrade or resize the cluster without the usual safety checks.
+    The TLS modes cannot change, because they determine the URLs in etcd's member list.
     """
     user_spec, first = observed.cluster.spec, records[observed.names.sorted(records)[0]]
     size = max(len(record.members) for record in records.values())
@@ -43,7 +48,7 @@ def spec_from_status(observed: Observation) -> EtcdClusterSpec:
 def infer_bootstrap_id(
     observed: Observation, spec: EtcdClusterSpec, records: Mapping[str, VolumeRecord], cluster_id: str
 ) -> str:
-    """Find the bootstrap ID, which is still the directory ID of every member that was never replaced."""
+    """Find the bootstrap ID among the claims' directory IDs. Each initial member uses it as its directory ID."""
     counts = Counter(records[member].directory_id for member in observed.names.sorted(records))
     for bootstrap_id, _ in counts.most_common():
         if _initial_member_count(observed, bootstrap_id, cluster_id, spec=spec):

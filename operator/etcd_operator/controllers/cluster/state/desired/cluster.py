@@ -1,6 +1,8 @@
-"""Computes the `DesiredCluster`: the spec that the members run, and the target of a rolling restart.
+"""Computes the `DesiredCluster`: the spec that the members run, and the spec that a rolling restart moves them to.
 
-The stored records are the starting point. Later edits of the user's spec become the target.
+The applied spec, which the members run, is read from the record on the ConfigMap and the StatefulSet. An edit of the
+user's spec that needs a restart becomes the target revision. A revision is a hash that identifies a pod template and
+etcd settings (see `state.desired.revision`). The rolling restart assigns the target revision to one member at a time.
 """
 
 from dataclasses import replace
@@ -125,18 +127,21 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
 
 
 def _initial_hibernation(observed: Observation) -> Hibernation | None:
-    """Keep a cluster without a record from starting members that it would only stop again."""
+    """Return Hibernated if a cluster without a record or pods is to hibernate, so that its members do not start."""
     is_requested = observed.cluster.spec.hibernation != "Disabled"
     return Hibernation(phase="Hibernated") if is_requested and not observed.objects.pods else None
 
 
 def _has_resume_expired(observed: Observation, hibernation: Hibernation | None) -> bool:
-    """Whether the grace period of a resume is over. This needs no write, so it also ends in a paused cluster."""
+    """Whether the members have had `RESUME_GRACE_PERIOD` to start after a hibernation.
+
+    The result depends on the time and needs no write, so the period also ends while `spec.paused` is set.
+    """
     if hibernation is None or hibernation.phase != "Resuming":
         return False
     if hibernation.started_at:
         return observed.at - parse_timestamp(hibernation.started_at) >= RESUME_GRACE_PERIOD
-    # A pause keeps the start from being recorded.
+    # While `spec.paused` is set, the operator does not record `started_at`. The age of the pods replaces it.
     pods = observed.objects.pods.values()
     return observed.cluster.spec.paused and any(pod.age(observed.at) >= RESUME_GRACE_PERIOD for pod in pods)
 
@@ -145,8 +150,11 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     """Set the target revision, and make it the applied revision once all members run it.
 
     An invalid spec or unsupported version change clears the target, so no member changes until the spec is corrected.
-    An upgrade that can no longer be reverted is completed first. If only the operator's rendering has changed, the
-    members keep the stored one until the cluster gets its turn. A change by the user never waits, and includes it.
+    An upgrade that can no longer be reverted is completed first.
+
+    If the pod template or the etcd settings differ only because the operator was upgraded, the members keep the stored
+    ones until `state.fleet` lets this cluster restart. A change by the user does not wait for that, and its restart
+    also applies the operator's changes.
     """
     next_spec = target_spec(observed.cluster.spec, desired.spec)
     restart = _restart_annotation(observed) or desired.restart
@@ -198,7 +206,8 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
             restart=restart,
             log_version=log_version,
         )
-        # Continue directly to 3.7, so that no other operation, such as a scale-up, runs between the two restarts.
+        # The restart that forces snapshots is complete. Start the upgrade to 3.7 at once, so that no other operation,
+        # such as a scale-up, runs between the two restarts.
         if desired.log_version and not log_version:
             return _with_rollout_target(observed, updated_cluster)
         return updated_cluster
@@ -228,8 +237,9 @@ def _without_rejected_revision(desired: DesiredCluster, rejected_revision: str) 
 def _with_joiners_on_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
     """Assign the target revision to joining members. With in-memory storage, a member restarts by being replaced.
 
-    After the first member gets the target, the next ones get it only once one of them responds. If all other members
-    run the target, a joining member must run it too, because etcd may have raised the cluster version.
+    Once a member has the target revision, further members get it only if a member with that revision responds. The
+    exception is that all other members have the target revision. A joining member then needs it too, because etcd may
+    have raised the cluster version.
     """
     target = desired.target_revision
     new_records = {
@@ -247,9 +257,9 @@ def _with_joiners_on_target(observed: Observation, desired: DesiredCluster) -> D
 def _template_revision(observed: Observation, desired: DesiredCluster) -> str:
     """Choose the pod template's revision: that of the member that needs a new pod, otherwise the applied one.
 
-    A pod that is recreated for another reason during a rollout therefore uses a spec that is known to work. A withdrawn
-    revision is never chosen, because the API server might reject it forever. Without a target, every member keeps its
-    revision.
+    A pod that is recreated for another reason during a rollout therefore uses a spec that is known to work. While a
+    target is set, only the target or the applied revision is chosen, because the API server might never accept a
+    revision that the user has since replaced. Without a target, every member keeps its revision.
     """
     pods = {member: observed.objects.pods.get(member) for member in desired.members}
     others = {desired.target_revision} if desired.target_revision else desired.revisions.keys()
@@ -264,8 +274,12 @@ def _template_revision(observed: Observation, desired: DesiredCluster) -> str:
 
 
 def is_outdated(desired: DesiredCluster, member: str, pod: Pod) -> bool:
-    """Whether the pod has the wrong revision, or predates its configuration file, a CA bundle or a revocation."""
-    pod_revision = pod.annotations.get(REVISION, desired.revision_of(member))  # It may be stripped from every pod.
+    """Whether the member needs a new pod.
+
+    This is the case if the pod has the wrong revision, or started before a change of its configuration file or a CA
+    bundle, or may still serve the watches of a client that has lost access.
+    """
+    pod_revision = pod.annotations.get(REVISION, desired.revision_of(member))  # A webhook may remove the annotation.
     return (
         desired.member_record(member).is_outdated_pod(pod)
         or pod_revision != desired.revision_of(member)
@@ -316,7 +330,7 @@ def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
 
 
 def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, bootstrapped: bool) -> EtcdClusterSpec:
-    """Update the running spec with the fields that need no restart. After bootstrap, they include `members`.
+    """Update the running spec with the user's fields that need no restart. After bootstrap, they include `members`.
 
     The volume size comes from the immutable claim template. The user's size applies when the StatefulSet is recreated.
     """

@@ -2,8 +2,10 @@
 
 A member starts only if neither the cluster version nor its storage version is newer than its binary. While a downgrade
 is enabled, etcd lowers both. It raises them again when the downgrade is disabled and all members run the newer version.
-The newer version can always start, so it remains the applied one until the end. Joining members, restores and adopted
-volumes therefore use it. Progress is read from the members' responses and is not stored.
+
+The newer binary can start at every stage, so the applied spec keeps the newer version until all members are downgraded.
+Joining members, restores and clusters that are recreated on retained volumes therefore use the newer version. Progress
+is read from the members' responses and is not stored.
 """
 
 from dataclasses import replace
@@ -60,7 +62,7 @@ def has_downgraded_member(desired: DesiredCluster) -> bool:
 
 
 def with_downgraded_log_version(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
-    """Set `log_version` during a downgrade to 3.5. Its log entries remain even if the downgrade is canceled."""
+    """Set `log_version` during a downgrade to 3.5. What 3.5 writes stays in the Raft log even after a cancellation."""
     versions = (requested_downgrade(observed, desired), *(_assigned_version(desired, name) for name in desired.members))
     for version in filter(None, versions):
         if is_downgrade(desired.spec.version, version) and minor_number(version) == LAST_MINOR_WRITING_V2_LOG:
@@ -71,8 +73,8 @@ def with_downgraded_log_version(observed: Observation, desired: DesiredCluster) 
 def can_target_older_version(observed: Observation, desired: DesiredCluster, version: str) -> bool:
     """Whether the rolling restart to the older `version` can begin or continue.
 
-    It begins when all members are prepared. It continues while members are down, unless etcd has raised the cluster
-    version again. That happens if the only downgraded member is replaced.
+    The restart begins when etcd has migrated the storage of all members. It continues while members are down, unless
+    etcd has raised the cluster version again. That happens if the only downgraded member is replaced.
     """
     if not has_downgraded_member(desired):
         return all(_is_prepared(observed, desired, member, version) for member in desired.members)

@@ -1,8 +1,11 @@
-"""Finds what an operator upgrade changes in a cluster's pods, and holds it back until the cluster gets its turn.
+"""Finds what an operator upgrade changes in a cluster's pods, and delays that change until the cluster may restart.
 
-A difference comes from the operator if the same spec now renders differently. It comes from the user if this operator
-renders the previous and the current spec differently. The members' previous spec is in the cluster record, and that of
-the proxies is on their ConfigMap. `state.fleet` decides whose turn it is.
+A new operator version can generate other pod templates or settings from the same spec. Applying them is called an
+operator rollout. `state.fleet` limits how many clusters do that at once. Changes by the user are not delayed.
+
+A difference comes from the operator if the previous spec now gives another result than the stored one. It comes from
+the user if this operator version generates different results from the previous and the current spec. The members'
+previous spec is in the cluster record. The proxies' previous spec is in an annotation of their ConfigMap.
 """
 
 from dataclasses import replace
@@ -35,7 +38,7 @@ _NO_LOGIN = Login("", "")
 
 
 def is_operator_rollout_started(cluster: EtcdCluster) -> bool:
-    """Whether the stored status gives the cluster its turn. No pod restarts before the status says so."""
+    """Whether the stored status has `operatorRollout.startedAt` and the user has not skipped this rollout."""
     rollout = cluster.status.operator_rollout
     return rollout is not None and rollout.started_at is not None and not is_skipped(cluster, rollout)
 

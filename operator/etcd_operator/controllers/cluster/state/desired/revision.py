@@ -1,8 +1,11 @@
-"""Defines the applied spec and its revision, and compares it with the user's spec.
+"""Defines the applied spec, its rendering and its revision, and compares the applied spec with the user's spec.
 
-A change that needs a rolling restart or a membership change must not reach the objects directly, because a pod that
-crashes would pick up a part of it. The objects therefore store the applied spec, and other edits are listed as pending.
-For the same reason, they store its rendering: the pod template and the etcd settings that the operator generated.
+The applied spec is the spec that the members run. Its rendering is the pod template and the etcd settings that the
+operator generated from it. Its revision is a short hash of the rendering, and is unrelated to etcd's key revisions.
+
+A change that needs a rolling restart or a membership change must not reach the StatefulSet and the ConfigMap directly,
+because a pod that crashes would pick up a part of the change. These objects therefore store the applied spec and its
+rendering. The user's later edits are listed as pending until they are rolled out.
 """
 
 import hashlib
@@ -69,7 +72,7 @@ def revision_of(rendering: Rendering, restart: str) -> str:
 
 
 def with_initial_revision(desired: DesiredCluster) -> DesiredCluster:
-    """Set the revision of a cluster that has no record. An invalid spec gets none, and creates no objects."""
+    """Set the revision of a cluster that has no record. With an invalid spec, return `desired` unchanged."""
     if find_spec_problems(desired.spec):
         return desired
     rendering = render(desired, desired.spec)

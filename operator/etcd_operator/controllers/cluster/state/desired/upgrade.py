@@ -2,6 +2,9 @@
 
 An upgrade can be reverted while one member still runs the older minor version. After that, etcd raises the cluster
 version, and an older binary starts only after a `downgrade`.
+
+The upgrade to 3.7 can need an extra rolling restart that makes every member save a snapshot. The comment on
+`FIRST_MINOR_REJECTING_V2_LOG` explains why.
 """
 
 from etcd_operator.api.cluster.spec import MIN_UPGRADE_VERSIONS, EtcdClusterSpec
@@ -29,7 +32,10 @@ def log_version_after(desired: DesiredCluster, after: str) -> str:
 
 
 def log_version_of_adopted(evidence: BootstrapProof, version: str) -> str:
-    """Return `log_version` for data of unknown history. Assume 3.5 for 3.6 data: a restart is safer than a panic."""
+    """Return `log_version` for existing data whose earlier etcd versions are unknown.
+
+    For 3.6 data, assume that 3.5 wrote to the log. An unnecessary restart is safer than a panic of 3.7.
+    """
     older = (FIRST_MINOR_REJECTING_V2_LOG[0], FIRST_MINOR_REJECTING_V2_LOG[1] - 1)
     return "{}.{}".format(*LAST_MINOR_WRITING_V2_LOG) if evidence.cluster_id and minor_number(version) == older else ""
 
@@ -126,7 +132,7 @@ def upgrade_problem(observed: Observation, running: EtcdClusterSpec, new_spec: E
 def version_mismatch(observed: Observation, desired: DesiredCluster) -> str | None:
     """Describe a member that has the target spec but reports another version, or return `None` if there is none.
 
-    The version guard stops other minor versions from starting, so this finds other patch releases.
+    An image with another minor version does not start (see `etcd_command`), so this finds other patch releases.
     """
     spec = desired.at_revision(desired.target_revision).spec
     for member in desired.members:

@@ -1,7 +1,10 @@
 """Reads the cluster record, the volume records and the proof of bootstrap.
 
-The proof is the etcd cluster ID. It is stored in the status, on the StatefulSet, on the ConfigMap and on every claim,
-so that losing any of them cannot cause a second bootstrap (invariant 3).
+The cluster record is a JSON annotation of which the ConfigMap and the StatefulSet each have a copy (see
+`resources.records`). A volume record is the set of annotations that identifies the data on one claim.
+
+The proof of bootstrap is the etcd cluster ID. It is stored in the status, on the StatefulSet, on the ConfigMap and on
+every claim, so that losing any of them cannot cause a second bootstrap (invariant 3 in ARCHITECTURE.md).
 """
 
 from collections.abc import Iterable, Mapping
@@ -46,7 +49,7 @@ def is_owned(observed: Observation, live: KubeObject) -> bool:
 
 
 def is_leftover(observed: Observation, manifest: KubeObject | None) -> bool:
-    """Whether a deleted EtcdCluster of the same name owns the object. It awaits deletion and proves nothing."""
+    """Whether a deleted EtcdCluster of the same name owns the object. Its records must then be ignored."""
     owners = owner_uids(manifest) if manifest else []
     return bool(owners) and observed.cluster.metadata.uid not in owners
 
@@ -83,10 +86,11 @@ def recorded_operations(observed: Observation) -> tuple[Recovery | None, Restore
 
 
 def preserved_records(observed: Observation) -> dict[str, Mapping[str, str]]:
-    """By kind, the annotations whose restore and recovery records must stay unchanged. Empty if all are readable.
+    """Return the live annotations by kind of object if a restore or recovery record is unreadable, otherwise {}.
 
-    Each object keeps its own values, because one of the two copies may be valid. An object that is created again gets
-    the values of the other one.
+    The restore and recovery records in these annotations must be written back unchanged. The ConfigMap and the
+    StatefulSet each keep their own values, because one of the two copies may be valid. If one of the objects is
+    recreated, it gets the values of the other.
     """
     copies = [annotations_of(manifest) for manifest in record_objects(observed) if read_cluster_record(manifest)]
     has_unreadable_section = any(record.unreadable_sections for record in stored_records(observed))
@@ -96,7 +100,7 @@ def preserved_records(observed: Observation) -> dict[str, Mapping[str, str]]:
 
 
 def record_objects(observed: Observation) -> list[KubeObject | None]:
-    """Return the ConfigMap and then the StatefulSet. Each is `None` if it is missing, left over or superseded."""
+    """Return the ConfigMap and the StatefulSet. Each is `None` if missing, `is_leftover` or `is_superseded`."""
     live = (observed.objects.config_maps.get(observed.names.config_map), observed.stateful_set)
     return [None if is_leftover(observed, item) or is_superseded(observed, item) else item for item in live]
 
@@ -118,9 +122,10 @@ def find_cluster_record(observed: Observation) -> ClusterRecord | None:
 
 
 def is_superseded(observed: Observation, manifest: KubeObject | None) -> bool:
-    """Return whether an object predates a restore or recovery that the volumes record, as an old export does.
+    """Return whether an object predates a restore or recovery that the claims record.
 
-    Its records would start the old data again, or resume an operation that has already finished.
+    This happens if someone applies manifests that were exported earlier. The object's records would start the old data
+    again, or resume an operation that has already finished.
     """
     cluster_id = annotations_of(manifest).get(CLUSTER_ID)
     histories = (
@@ -135,7 +140,7 @@ def has_data_of_other_cluster(claim: Claim, cluster_id: str) -> bool:
 
 
 def volume_records(observed: Observation) -> dict[str, VolumeRecord]:
-    """Return the claims' records by member, without claims that are left over or terminating."""
+    """Return the claims' records by member, without claims that are terminating or belong to a deleted cluster."""
     records = {}
     for name, claim in observed.objects.claims.items():
         member = observed.names.member_of_claim(name)
@@ -150,8 +155,9 @@ def volume_records(observed: Observation) -> dict[str, VolumeRecord]:
 def recorded_restore_history(observed: Observation, cluster_id: str) -> frozenset[str]:
     """Merge all copies of the restore history of the etcd cluster with this ID.
 
-    The status contributes only abandoned requests, which are recorded there first. It may also list a restore whose
-    record was lost before any member started. That restore did not take effect.
+    From the status, only abandoned requests are used, because they are recorded there first. Its other entries are
+    unreliable: the status may list a restore whose record was lost before any member started, and which therefore did
+    not take effect.
     """
     if not cluster_id:
         return frozenset()

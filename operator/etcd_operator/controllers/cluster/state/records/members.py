@@ -83,7 +83,8 @@ def _merge_member_sources(
             name: _updated_from_volume(observed, record, volumes.get(name), by_name.get(name))
             for name, record in recorded.items()
         }
-    # The initial members are the last resort, because one that was removed must not start on its old data again.
+    # The initial members are the last resort, because one of them may have been removed since. A removed member must
+    # not start on its old data again.
     members = {*by_name, *recorded_members(base.names, volumes.values(), base.cluster_id)} or {*base.members}
     stored = {name: MemberRecord(directory_id=v.directory_id, member_id=v.member_id) for name, v in volumes.items()}
     return {name: stored.get(name, MemberRecord(directory_id=base.bootstrap_id)) for name in members}
@@ -92,10 +93,12 @@ def _merge_member_sources(
 def _updated_from_volume(
     observed: Observation, record: MemberRecord, volume: VolumeRecord | None, list_entry: Member | None
 ) -> MemberRecord:
-    """Return the member on the volume if it has replaced the recorded one, as after the import of an old export.
+    """Return the record of the member on the volume if that member has replaced the one in `record`.
 
-    During a replacement, the volume's record is the older one, so a difference alone proves nothing. The returned
-    member is never joining. It therefore cannot start on an empty directory (invariant 2).
+    The cluster record can be the outdated one, for example after someone has applied manifests that were exported
+    earlier. During a member replacement, however, the volume's record is the outdated one, so a difference alone proves
+    nothing. A member that is taken from the volume is never marked as joining. It therefore cannot start on an empty
+    directory (invariant 2 in ARCHITECTURE.md).
     """
     # Only a member that was added after bootstrap uses its ID as the name of its directory.
     if volume is None or volume.member_id == record.member_id or volume.directory_id != volume.member_id:

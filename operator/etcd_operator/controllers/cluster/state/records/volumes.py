@@ -73,7 +73,10 @@ def volume_annotations(desired: DesiredCluster, member: str, member_id: str) -> 
 
 
 def old_data(claim_annotations: Mapping[str, str]) -> dict[str, datetime]:
-    """The retained directories that a claim records, and since when. Empty if the record is unreadable."""
+    """Return the old data directories that the volume still has, with the time since which each is retained.
+
+    The result is empty if the annotation is unreadable.
+    """
     try:
         return _parse_old_data(claim_annotations.get(n.OLD_DATA, ""))
     except ValueError:

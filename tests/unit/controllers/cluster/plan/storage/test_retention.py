@@ -253,4 +253,4 @@ def test_terminating_cleanup_pod_is_force_deleted() -> None:
 
 def test_unused_staged_data_is_reported_as_restore_leftover() -> None:
     step = only_step(with_old_directories(observation(), reserve_directory({}, "filled")[n.OLD_DATA], YOUNG))
-    assert step.reason.endswith("(filled) on data-a-1. A restore left data that was never used.")
+    assert "(filled) on data-a-1. The data has no retention period" in step.reason
