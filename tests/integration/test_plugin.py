@@ -124,6 +124,20 @@ async def test_status_and_report_name_what_is_forbidden(plugin: Plugin, make_use
 
 
 @pytest.mark.slow
+def test_report_includes_bindings_in_other_namespaces(plugin: Plugin, kubectl: Kubectl, tmp_path: Path) -> None:
+    other = f"{plugin.namespace}-tenant"
+    kubectl.ok("create", "namespace", other)
+    access = {"spec": {"access": {"bindingNamespaces": [other]}}}
+    kubectl.ok("patch", "etcdcluster/a", "--type=merge", "-p", json.dumps(access))
+    spec = {"clusterRef": {"name": "a", "namespace": plugin.namespace}, "target": {"deployment": {"name": "api"}}}
+    binding = {"apiVersion": API_VERSION, "kind": "ApiServerBinding", "metadata": {"name": "b"}, "spec": spec}
+    Kubectl(Path(plugin.kubeconfig), other).ok("create", "-f", "-", stdin=binding)
+    plugin.run("report", "a", "--file", tmp_path / "report")
+    with tarfile.open(tmp_path / "report") as tar:
+        assert f"apiserverbindings-{other}.yaml" in {Path(name).name for name in tar.getnames()}
+
+
+@pytest.mark.slow
 def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, kubectl: Kubectl) -> None:
     plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--recipient", RECIPIENT)
     set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
