@@ -233,7 +233,8 @@ def _starting_message(state: ClusterState, restored: Restored) -> str:
 
 def _describe_remedies(state: ClusterState) -> str:
     """Describe the user's options after a restore with a bad result."""
-    if not rollback_sources(state):
+    restored = state.desired.restored
+    if restored is None or restored.rollback or not rollback_sources(state):  # A rollback cannot be rolled back.
         return "To replace the data, create an EtcdRestore with clusterRef."
     return (
         "To return to the pre-restore data, set spec.rollback: true in this EtcdRestore. "
