@@ -161,6 +161,10 @@ def error_from(code: str, detail: str) -> EtcdError:
         message = _describe_tls_error(detail)
     elif kind == ErrorKind.UNREACHABLE and any(text in detail for text in _DNS_ERROR_PATTERNS):
         message = "the host name does not resolve"
+    elif kind == ErrorKind.NO_LEADER and "timed out" in detail:
+        message = "no leader, or the members are too slow to reach consensus"
+    elif kind == ErrorKind.NOT_FOUND and "lease" in detail:
+        message = "no such lease"
     elif kind == ErrorKind.AUTH and detail:
         message = f"{message}: {detail.removeprefix('etcdserver: ')}"
     elif message is None:

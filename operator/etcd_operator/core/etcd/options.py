@@ -119,7 +119,7 @@ def _problem(version: str, key: str, value: Any) -> str | None:
         return f"{path} must be at most {MAX_VALUE_LENGTH} characters long"
     if key in OWNED_OPTIONS:
         return f"{path} is managed by the operator: {OWNED_OPTIONS[key]}"
-    successor = _successor(release, key)
+    successor = _successor(release, key, is_enabled=value is not False)
     if successor:
         return f"{path}: in etcd {release}, use {successor}"
     kind = _keys(release).get(key)
@@ -137,14 +137,14 @@ def _problem(version: str, key: str, value: Any) -> str | None:
     return None
 
 
-def _successor(release: str, key: str) -> str | None:
+def _successor(release: str, key: str, *, is_enabled: bool = True) -> str | None:
     """Return the key or feature gate that replaces an `experimental-` key in this release, or None.
 
     etcd 3.6 accepts some old names but fails to start if both names are set, so only the new name is allowed.
     """
     gate = _load_catalog()["gate_of_key"].get(key)
     if gate and gate in _gates(release):
-        return f'{FEATURE_GATES}: "{gate}=true"'
+        return f'{FEATURE_GATES}: "{gate}={json.dumps(is_enabled)}"'
     renamed = _RENAMED_KEYS.get(key, key.removeprefix("experimental-"))
     return renamed if renamed != key and renamed in _keys(release) else None
 

@@ -58,7 +58,13 @@ CONNECTING = "failed to connect to all addresses; last error: "
             "the connection was lost",
         ),
         ("UNAVAILABLE", "etcdserver: no leader", ErrorKind.NO_LEADER, "no leader"),
-        ("UNAVAILABLE", "etcdserver: request timed out", ErrorKind.NO_LEADER, "no leader"),
+        (
+            "UNAVAILABLE",
+            "etcdserver: request timed out",
+            ErrorKind.NO_LEADER,
+            "no leader, or the members are too slow to reach consensus",
+        ),
+        ("NOT_FOUND", "etcdserver: requested lease not found", ErrorKind.NOT_FOUND, "no such lease"),
         (
             "UNAVAILABLE",
             "etcdserver: leader changed",

@@ -72,6 +72,7 @@ def test_unknown_keys_get_a_suggestion() -> None:
             True,
             'in etcd 3.6, use feature-gates: "LeaseCheckpoint=true"',
         ),
+        ("3.6.16", "experimental-enable-lease-checkpoint", False, 'use feature-gates: "LeaseCheckpoint=false"'),
         (
             "3.5.35",
             "feature-gates",
