@@ -127,7 +127,10 @@ def _problems(state: ClusterState) -> Iterator[str]:
         namespace, name = key
         live, refusal = secrets.copies.get(key), secrets.refusals.get(key)
         if live is not None and not is_own_copy(state.observed, live):
-            yield f"Secret {name} in namespace {namespace} exists and does not belong to this EtcdCluster. Delete it."
+            yield (
+                f"Secret {name} in namespace {namespace} exists and does not belong to this EtcdCluster. Delete it if "
+                "nothing uses it, or give the client another name."
+            )
         elif refusal:
             action = "written to" if key in allowed else "removed from"
             yield f"Secret {name} cannot be {action} namespace {namespace}: {refusal.message}"

@@ -255,7 +255,8 @@ def _memory_storage_conflict(cluster_ids: dict[str, str]) -> str:
 def _cluster_id_conflict(cluster_ids: dict[str, str]) -> str:
     return (
         f"The stored etcd cluster IDs do not match. {_describe_ids(cluster_ids)} "
-        "Remove the objects that belong to another cluster."
+        "Decide which cluster ID has the data that you need. Copy the volumes with other IDs before you delete their "
+        "objects, because deleting a PersistentVolumeClaim can delete its data."
     )
 
 
