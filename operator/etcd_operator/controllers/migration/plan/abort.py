@@ -181,10 +181,11 @@ def _reset_target(observed: Observation) -> Plan | None:
     """Withdraw or roll back the restore, then disarm the empty target's fence. Return None when that is done."""
     cluster, restore, progress = observed.cluster, observed.restore, observed.progress
     waiting = Plan(waiting=f"Returning EtcdCluster {observed.cluster_name} to its empty state.")
+    waiting_for_members = replace(waiting, problem=_find_pause_or_hibernation(observed))
     if cluster and observed.has_loaded_copy and not observed.has_rolled_back and not _is_superseded(observed):
         return replace(waiting, steps=_roll_back(observed), problem=_find_rollback_problem(observed))
     if progress and observed.has_rolled_back and progress.phase in ("RollingBack", "Starting"):
-        return waiting
+        return waiting_for_members
     if restore:
         # The members may still switch to the copy before the request is withdrawn. A later reconcile then rolls the
         # restore back.
@@ -194,10 +195,10 @@ def _reset_target(observed: Observation) -> Plan | None:
     request = RestoreRequest.from_annotations(cluster.metadata.annotations)
     is_requested = request is not None and request.id == observed.request_id
     if is_requested or (progress and progress.phase in ("Staging", "Stopping", "Starting")):
-        return waiting
+        return waiting_for_members
     if observed.target is None:
-        if problem := _find_pause_or_hibernation(observed):
-            return replace(waiting, problem=problem)
+        if waiting_for_members.problem:
+            return waiting_for_members
         # Members that were stopping for the restore need a moment to start again.
         degraded = find_condition(cluster.status.conditions, "Degraded")
         if degraded is not None and degraded.status == "True":
