@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube.caching_client import CachingKube
-from etcd_operator.clients.kube.errors import Fenced
+from etcd_operator.clients.kube.errors import LeadershipLost
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.main import serve
@@ -39,7 +39,7 @@ class ToyClusterController(BaseController[Memory]):
             await asyncio.sleep(STEP_SECONDS)
             at = time.time()
             if not self._kube.may_write():
-                raise Fenced(str(memory.key))
+                raise LeadershipLost(str(memory.key))
             print(json.dumps({"kind": self.kind, "started_at": started_at, "at": at}), flush=True)
         return Result(requeue_after=0.01)
 

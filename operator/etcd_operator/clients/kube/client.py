@@ -28,10 +28,10 @@ from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.decoding import CheckedObject, check_object, check_page
 from etcd_operator.clients.kube.errors import (
     Conflict,
-    Fenced,
     Gone,
     Invalid,
     KubeError,
+    LeadershipLost,
     NotFound,
     TooLarge,
     Unavailable,
@@ -450,7 +450,7 @@ class Kube:
                 await self._limiter.acquire()
             # Check after the wait, during which this process can lose the Lease.
             if method != "GET" and not self.may_write():
-                raise Fenced(request)
+                raise LeadershipLost(request)
             try:
                 return await self._attempt(
                     verb, method, url, decode, request=request, headers=headers, body=body, max_bytes=max_bytes

@@ -109,13 +109,13 @@ class TooLarge(KubeError):
         super().__init__(status=200, reason="TooLarge", message=message, details=metadata, request=request)
 
 
-class Fenced(KubeError):
+class LeadershipLost(KubeError):
     """The write was not sent, because this process may no longer be the leader."""
 
     def __init__(self, request: str) -> None:
         super().__init__(
             status=0,
-            reason="Fenced",
+            reason="LeadershipLost",
             message="the request was not sent, because this replica may no longer be the leader",
             request=request,
         )

@@ -18,10 +18,10 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.errors import (
     Conflict,
-    Fenced,
     Forbidden,
     Invalid,
     KubeError,
+    LeadershipLost,
     NotFound,
     Unauthorized,
     Unavailable,
@@ -258,7 +258,7 @@ async def test_writes_are_fenced_without_leadership(api: Any) -> None:
     script = Script(ok(pod()))
     async with api(script, may_write=lambda: False) as kube:
         for write in (kube.apply(pod()), kube.create(pod()), kube.replace(pod()), kube.delete(PODS, "ns", "a")):
-            with pytest.raises(Fenced):
+            with pytest.raises(LeadershipLost):
                 await write
         assert await kube.get(PODS, "ns", "a") is not None
     assert [method for method, _, _ in script.requests] == ["GET"]
@@ -373,7 +373,7 @@ async def test_throttled_write_is_not_sent_after_the_lease_is_lost(api: Any) -> 
         write = asyncio.create_task(kube.apply(pod()))
         await asyncio.sleep(0)
         is_leader = False
-        with pytest.raises(Fenced):
+        with pytest.raises(LeadershipLost):
             await write
     assert script.requests == []
 

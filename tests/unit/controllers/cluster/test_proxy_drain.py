@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from etcd_operator.clients.kube.errors import Fenced
+from etcd_operator.clients.kube.errors import LeadershipLost
 from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, parse_backend_servers, servers_to_drain
 from etcd_operator.controllers.cluster.plan.common.steps import RemoveMember
@@ -141,6 +141,6 @@ async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
     endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in desired.members}
     executor = Executor(cast(Any, kube), cast(Any, etcd), endpoints, desired.cluster_id, proxies=cast(Any, proxies))
     step = RemoveMember(member="a-2", member_id=0x12, via_member="a-0", reason="")
-    with pytest.raises(Fenced):
+    with pytest.raises(LeadershipLost):
         await execute_steps(executor, {"metadata": {"namespace": "ns"}}, [step])
     assert removed == []

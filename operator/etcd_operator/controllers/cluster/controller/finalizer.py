@@ -11,7 +11,7 @@ from contextlib import suppress
 import structlog
 
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Fenced, KubeError, NotFound
+from etcd_operator.clients.kube.errors import KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.metadata import ensure_finalizer
 from etcd_operator.clients.kube.resources import SECRETS
@@ -65,7 +65,7 @@ class ClusterFinalizer:
     async def _delete(self, location: NamespacedName, live: KubeObject) -> str | None:
         try:
             await self._kube.delete(SECRETS, *location, uid=live.uid)
-        except Fenced:
+        except LeadershipLost:
             raise
         except KubeError as error:
             log.warning("client_secret.delete_failed", secret="/".join(location), error=str(error))

@@ -15,7 +15,7 @@ import structlog
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.clients.kube.errors import Conflict, Fenced, Forbidden, KubeError, NotFound
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
 from etcd_operator.controllers.cluster.controller.cache_trust import CacheTrust
 from etcd_operator.controllers.cluster.controller.confirmation import is_creation_status, needs_confirmation
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
@@ -278,7 +278,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             started_at = self._clock.monotonic()
             try:
                 await run_check(self._kube, check)
-            except Fenced:
+            except LeadershipLost:
                 raise
             except KubeError as error:
                 if self._record_failure(current, write, error, started_at):
@@ -309,7 +309,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         started_at = self._clock.monotonic()
         try:
             await execute_steps(executor, current.live.raw, plan.steps)
-        except (Fenced, Conflict):
+        except (LeadershipLost, Conflict):
             raise
         except EtcdError as error:
             log.info("cluster.etcd_request_failed", code=error.kind.value, error=error.message, detail=error.detail)
@@ -503,7 +503,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.cache_trust.on_status_write_failed()
             if current.is_cached and isinstance(error, Conflict):
                 raise
-            if isinstance(error, Fenced) or not self._record_failure(current, STATUS_WRITE, error, started_at):
+            if isinstance(error, LeadershipLost) or not self._record_failure(current, STATUS_WRITE, error, started_at):
                 raise
             return new
         if updated is not None:
@@ -548,7 +548,7 @@ def _grace_seconds(error: WriteError) -> float:
     match error:
         case EtcdError() if error.kind != ErrorKind.AUTH:
             return ETCD_TRANSIENT_SECONDS
-        case NotFound() | Conflict() | Fenced() | KubeError(retryable=True):
+        case NotFound() | Conflict() | LeadershipLost() | KubeError(retryable=True):
             return TRANSIENT_SECONDS
         case _:
             return 0.0

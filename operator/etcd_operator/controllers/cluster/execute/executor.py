@@ -15,7 +15,7 @@ import structlog
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube.client import ABSENT_VERSION, Kube
-from etcd_operator.clients.kube.errors import Conflict, Fenced, Forbidden, Invalid, KubeError
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost
 from etcd_operator.clients.kube.metadata import set_finalizers
 from etcd_operator.clients.kube.resources import (
     CERTIFICATEREQUESTS,
@@ -161,7 +161,7 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
         await executor.proxies.drain(executor.endpoints.get(step.member))
     endpoint = await _verified_endpoint(executor, step.via_member)
     if not executor.kube.may_write():
-        raise Fenced(f"{type(step).__name__} {step.member}")
+        raise LeadershipLost(f"{type(step).__name__} {step.member}")
     match step:
         case steps.AddMember():
             if step.cancel_downgrade_first:
@@ -195,7 +195,7 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
 async def _change_auth(executor: Executor, endpoint: Endpoint, step: steps.ChangeAuth) -> None:
     for change in step.changes:
         if not executor.kube.may_write():
-            raise Fenced(f"{change.action.value} {change.user}")
+            raise LeadershipLost(f"{change.action.value} {change.user}")
         await executor.etcd.change_auth(endpoint, change)
 
 
@@ -398,7 +398,7 @@ async def _execute_client_step(executor: Executor, raw: Manifest, step: steps.Cl
                 await kube.create(step.manifest)  # Unlike apply, create cannot overwrite an unowned Secret.
             case steps.DeleteCopy():
                 await kube.delete(SECRETS, *step.target, uid=step.uid)
-    except (Fenced, Conflict):
+    except (LeadershipLost, Conflict):
         raise
     except KubeError as error:
         log.info("client_secret.write_failed", secret="/".join(step.target), error=str(error))
