@@ -86,7 +86,10 @@ def describe_corruption(state: ClusterState) -> str | None:
         return "The restored data has a CORRUPT alarm. The operator disarms it when all members have the same keys."
     prefix = "The cluster rejects writes because the members' data differs (alarm CORRUPT)."
     if corrupt_member := _find_corrupt_member(state):
-        return f"{prefix} Member {corrupt_member.name} differs from the others and is being replaced."
+        finding = f"{prefix} Member {corrupt_member.name} differs from the others"
+        if missing := missing_members(state):
+            return f"{finding}. It is replaced after the operator has added {' and '.join(missing)} to the cluster."
+        return f"{finding} and is being replaced."
     if state.observed.hashes is None:
         return f"{prefix} The operator is comparing the keys of all members."
     named = [
