@@ -48,7 +48,8 @@ def test_access_control_lists_each_user_with_its_remedy() -> None:
     ]
     text = " ".join(show(cluster=cluster(accessControl={"phase": "Revoking", "users": users})).split())
     assert "Access control: Revoking client web, Applied" in text
-    assert "binding red/api, Retained: The binding was deleted. To end its access, delete Secret a-binding-1." in text
+    remedy = "To revoke its etcd access, delete Secret a-binding-1."
+    assert f"binding red/api, Retained: The binding was deleted. {remedy}" in text
     assert "binding blue/api, Refused: The prefix is taken." in text
 
 

@@ -39,7 +39,7 @@ def etcd_container(**fields: Any) -> dict[str, Any]:
             "MemoryLimitTooLow",
             "does not exceed spec.storage.size",
         ),
-        (etcd_container(envFrom=[{"configMapRef": {"name": "x"}}]), "SettingIgnored", "Use spec.options"),
+        (etcd_container(envFrom=[{"configMapRef": {"name": "x"}}]), "SettingIgnored", "in spec.options"),
         ({"proxy": {"enabled": False, "replicas": 3}}, "SettingIgnored", "is false: spec.proxy.replicas."),
         ({"access": {"networkPolicy": "Disabled", "from": PEERS}}, "SettingIgnored", "spec.access.from"),
         ({"storage": {"medium": "Memory", "storageClassName": "x"}}, "SettingIgnored", "storageClassName"),
