@@ -17,6 +17,7 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     hash_restore_request,
     is_abandoned,
     is_bootstrap_backup_skipped,
+    is_refused_as_abandoned,
     pending_restore_request,
     requested_restore,
     restore_annotation_error,
@@ -125,7 +126,7 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
         if request.rollback:
             return failed.model_copy(update={"reason": ROLLBACK_FAILED})
-        if desired.restore is None and is_abandoned(state, request):
+        if desired.restore is None and is_refused_as_abandoned(state, request):
             return failed.model_copy(update={"reason": RESTORE_ABANDONED})
         if desired.restore and desired.restore.error_code and request.location:
             details = {"reason": desired.restore.error_code, "backup": request.location.stored_name, "error": cause}

@@ -173,9 +173,18 @@ def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
 
 def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str | None:
     """Return why the request cannot be executed now, or `None` if it can."""
+    if cause := _find_refusal_cause(state, request):
+        return cause
+    return ABANDONED_MESSAGE if is_abandoned(state, request) else None
+
+
+def is_refused_as_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
+    """Return whether an earlier failure or cancellation is the only reason to refuse the request."""
+    return is_abandoned(state, request) and _find_refusal_cause(state, request) is None
+
+
+def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | None:
     desired = state.desired
-    if is_abandoned(state, request):
-        return ABANDONED_MESSAGE
     if desired.in_memory:
         return (
             "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with "
