@@ -35,6 +35,7 @@ _BASE_FLAGS = {
     "secure-port": "6443",
     "endpoint-reconciler-type": "lease",
 }
+REQUEST_TIMEOUT_SECONDS = 5.0
 
 
 @dataclass(kw_only=True, slots=True)
@@ -111,18 +112,19 @@ class HostedApiServer:
             if is_ready_pod(pod) and not pod["metadata"].get("deletionTimestamp")
         }
 
-    def request(self, address: str, method: str, path: str, **options: Any) -> requests.Response:
-        """Send a request to the API server at this pod IP."""
+    def request(
+        self, address: str, method: str, path: str, *, timeout: float = REQUEST_TIMEOUT_SECONDS, **options: Any
+    ) -> requests.Response:
+        """Send a request to the API server at this pod IP. `timeout` is in seconds, and is extended under load."""
         headers = {"Authorization": f"Bearer {self.token}", "Connection": "close"}
         with requests.Session() as session:
             session.trust_env = False
-            timeout = 5 * self.cluster.timeout_factor()
             return session.request(
                 method,
                 f"https://{bracket_ipv6(address)}:6443{path}",
                 headers=headers,
                 verify=False,
-                timeout=timeout,
+                timeout=timeout * self.cluster.timeout_factor(),
                 **options,
             )
 
@@ -137,11 +139,13 @@ class HostedApiServer:
                 response.raise_for_status()
                 yield response.iter_lines()
 
-    def put(self, name: str) -> None:
+    def put(self, name: str, *, timeout: float = REQUEST_TIMEOUT_SECONDS) -> None:
         """Create a ConfigMap through a random ready pod. Raises requests.RequestException."""
         address = secrets.choice(sorted(self.pods().values()))
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-        self.request(address, "POST", "/api/v1/namespaces/default/configmaps", json=body).raise_for_status()
+        self.request(
+            address, "POST", "/api/v1/namespaces/default/configmaps", json=body, timeout=timeout
+        ).raise_for_status()
 
     def names(self) -> set[str]:
         """Return the names of all ConfigMaps in the default namespace."""

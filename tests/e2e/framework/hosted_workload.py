@@ -21,8 +21,11 @@ from e2e.framework.elections import LEASES, Elections
 from e2e.framework.hosted import HostedApiServer
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
-#: Longest allowed interval between writes. It covers a leader change: two etcd election timeouts plus one second.
-MAX_WRITE_GAP_SECONDS = 3.0
+#: A write that is forwarded to a killed leader is lost, and etcd reports that only after 7 seconds. The writer does not
+#: wait for that error, so that the gap shows how long etcd accepted no new writes.
+WRITE_TIMEOUT_SECONDS = 1.0
+#: Longest allowed interval between writes. It covers two etcd election timeouts, one lost write, and one more second.
+MAX_WRITE_GAP_SECONDS = 3.0 + WRITE_TIMEOUT_SECONDS
 #: Time for the watch to catch up after the last write. It covers the startup of an API server.
 WATCH_CATCH_UP_SECONDS = 60.0
 
@@ -78,7 +81,7 @@ class Workload:
             number += 1
             name = f"use-{secrets.token_hex(4)}-{number:05}"
             try:
-                self.hosted.put(name)
+                self.hosted.put(name, timeout=WRITE_TIMEOUT_SECONDS)
             except (requests.RequestException, IndexError) as error:
                 self.refused.append(f"{datetime.now():%H:%M:%S} {error!r}")
                 continue
