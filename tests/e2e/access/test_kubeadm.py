@@ -220,15 +220,17 @@ def test_renewed_certificate_reaches_nodes_without_restart(etcd: Etcd, tenant: T
 
 
 def test_node_rollout_survives_operator_crashes(etcd: Etcd, tenant: Tenant) -> None:
+    earlier_pods = {pod["metadata"]["uid"] for pod in tenant.cluster().list("pods", "kube-system")}
     with tenant.under_write_load():
         bind(etcd, endpoints="Members")
         for node in NODES[:2]:
+            # The phase Running may never be visible, because the agent restarts the API server that its kubelet uses.
             tenant.cluster().wait_for_one(
-                lambda observed: observed.get("status", {}).get("phase") == "Running",
+                lambda observed: observed["metadata"]["uid"] not in earlier_pods,
                 "pods",
                 "kube-system",
                 f"external-etcd-{node}",
-                what=f"the manifest of {node} is changed",
+                what=f"a new agent for {node} is created",
                 timeout=ROLLOUT_TIMEOUT_SECONDS,
             )
             kill_operator(etcd.cluster)
