@@ -130,7 +130,9 @@ def backup(
     ctx: Context,
     name: Name,
     backup_name: Annotated[str | None, Option("--name", help="Name of the EtcdBackup. Default: generated.")] = None,
-    schedule: Annotated[str | None, Option(help="Use the store and recipients of this EtcdBackupSchedule.")] = None,
+    schedule: Annotated[
+        str | None, Option(help="Use the store and encryption keys of this EtcdBackupSchedule.")
+    ] = None,
     claim: Annotated[str | None, Option(help="Store the backup on this PersistentVolumeClaim.")] = None,
     store: Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")] = None,
     verify: Annotated[Literal["None", "Checksum", "Restore"], Option(help="How to verify the backup.")] = "Checksum",

@@ -85,7 +85,10 @@ async def _import(store: Readable, name: str, path: Path, quota_bytes: int) -> d
     except ObjectNotFoundError as error:
         message = f"Backup {name} does not exist in the store."
         if IMPORT_VARIABLE in os.environ:
-            message = f"The file {name} does not exist in the store. Its path is relative to the prefix or directory."
+            message = (
+                f"The file {name} does not exist in the store. Set snapshot.path relative to the store's prefix, or to "
+                "volume.path for a volume."
+            )
         raise AgentError(ErrorCode.BACKUP_NOT_FOUND, message, retryable=False) from error
 
 

@@ -51,7 +51,7 @@ class Contents:
     Attributes:
         stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. In old etcd
             releases, a compaction can delete the latest entries, so `Settings.compacted_revision` can be higher.
-        keys: The number of keys, or None if there are more than `MAX_COUNTED_REVISIONS`.
+        keys: The number of keys, or None if the database stores more than `MAX_COUNTED_REVISIONS` revisions.
         size_bytes: The size of the database, to which etcd's quota applies.
         in_use_bytes: The size without free pages.
         current_bytes: An estimate of `in_use_bytes` after a compaction of all history. It is `in_use_bytes` if `keys`

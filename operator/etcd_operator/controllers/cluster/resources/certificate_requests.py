@@ -23,8 +23,9 @@ class IssuerRequest:
 
     Attributes:
         lifetime: The requested validity, as a Go duration.
-        context: A hash of the operator's current certificate from the issuer, and of any rotation request. It is part
-            of the request's name, so an answer that was obtained before one of them changed is not used.
+        context: A hash that is part of the request's name, so that a change forces a new request. It covers the
+            certificate that the issuer last signed for the operator itself. For the request that discovers the issuer's
+            CA, it also covers the annotation that starts a CA rotation.
     """
 
     leaf: LeafRequest

@@ -104,7 +104,7 @@ def _describe_unsuitable_spec(cluster: EtcdCluster) -> str:
 def _describe_unready_target(observed: Observation, cluster: EtcdCluster) -> str:
     if RestoreRequest.from_annotations(cluster.metadata.annotations):
         return "It is being restored."
-    # The fence of this attempt makes the cluster unready.
+    # The migration also fences the target to keep it empty, which makes it unready.
     own_alarms = {observed.fence} if observed.status.phase == "Preparing" and observed.is_target_fenced else set()
     ready = find_condition(cluster.status.conditions, "Ready")
     is_ready = ready is not None and ready.status == "True" and ready.observed_generation == cluster.metadata.generation

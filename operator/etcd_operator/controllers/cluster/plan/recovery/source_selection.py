@@ -1,8 +1,8 @@
 """Selects the survivor with the most up-to-date log as the source of a quorum recovery.
 
-A survivor is a voter that still responded and had its data when the recovery began. A running member reports only its
-commit index, so the last acknowledged write may be in the log of a survivor other than the requested one. After all
-members stop, a pod on each survivor's volume reports the last log entry.
+A survivor is a voter that still responded and had its data when the recovery began. The user names a member in
+`spec.recovery.forceFrom`, but the last acknowledged write may be only in another survivor's log. A running member
+reports only its commit index. After all members stop, a pod on each survivor's volume reports the last log entry.
 
 Logs are compared as in a Raft election: by term, then by index. If a majority of the logs is compared, the most
 up-to-date log has every acknowledged write. With fewer logs, it is still the best choice but gives no guarantee: after

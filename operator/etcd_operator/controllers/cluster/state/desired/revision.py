@@ -5,7 +5,8 @@ operator generated from it. Its revision is a short hash of the rendering, and i
 
 A change that needs a rolling restart or a membership change must not reach the StatefulSet and the ConfigMap directly,
 because a pod that crashes would pick up a part of the change. These objects therefore store the applied spec and its
-rendering. The user's later edits are listed as pending until they are rolled out.
+rendering in an annotation, the cluster record (see `resources.records`). The user's later edits are listed as pending
+until they are rolled out.
 """
 
 import hashlib
