@@ -70,6 +70,9 @@ SERVER_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("server stopped", ErrorKind.UNAVAILABLE),
 )
 
+#: etcd's gRPC server resets a stream with the HTTP/2 code CANCEL when the call's deadline expires. If the reset arrives
+#: just before the client's own timer fires, the status is not DEADLINE_EXCEEDED (observed with grpcio 1.85).
+_SERVER_DEADLINE_PATTERN = "RST_STREAM with error code 8"
 _DNS_ERROR_PATTERNS = ("DNS resolution failed", "Domain name not found")
 
 #: Substrings of connection errors from gRPC core.
@@ -176,7 +179,7 @@ def _classify(code: str, detail: str) -> ErrorKind:
     for text, kind in SERVER_ERROR_PATTERNS:
         if text in detail:
             return kind
-    if code == "DEADLINE_EXCEEDED":
+    if code == "DEADLINE_EXCEEDED" or _SERVER_DEADLINE_PATTERN in detail:
         return ErrorKind.TIMEOUT
     if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
         return ErrorKind.AUTH

@@ -57,6 +57,12 @@ CONNECTING = "failed to connect to all addresses; last error: "
             ErrorKind.UNAVAILABLE,
             "the connection was lost",
         ),
+        (
+            "CANCELLED",
+            "Stream removed (RST_STREAM (Received RST_STREAM with error code 8))",
+            ErrorKind.TIMEOUT,
+            "the request timed out",
+        ),
         ("UNAVAILABLE", "etcdserver: no leader", ErrorKind.NO_LEADER, "no leader"),
         (
             "UNAVAILABLE",
