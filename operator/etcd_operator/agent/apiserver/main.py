@@ -84,7 +84,7 @@ def main(folder: Path, digest: str) -> dict[str, Any]:
 
 
 def _has_entered_standby(folder: Path, files: NodeFiles) -> bool:
-    """Return whether an agent with this task may have told a migration that it is ready to switch the API server.
+    """Return whether an agent with this task may have reported to a migration that it can switch the API server.
 
     The migration may then have blocked writes to the cluster's etcd, so the operator could not create another pod.
     """
