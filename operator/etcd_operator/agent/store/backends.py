@@ -8,6 +8,7 @@ because only a few parts are in flight at a time.
 import asyncio
 import json
 import os
+import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -205,11 +206,17 @@ class Folder:
         await self.write(name, single_chunk())
 
     async def create(self, name: str, content: bytes) -> bool:
-        with translate_store_errors(str(self._folder / name)):
-            if (self._folder / name).exists():
-                return False
-        await self.put(name, content)
-        return True
+        """Write under a unique name and then link, so that only one of several concurrent pods succeeds."""
+        staged_name = f".{name}.{secrets.token_hex(4)}"
+        await self.put(staged_name, content)
+        try:
+            with translate_store_errors(str(self._folder / name)):
+                is_created = _link_unless_exists(self._folder / staged_name, self._folder / name)
+                sync_path(self._folder)
+                return is_created
+        finally:
+            with suppress(OSError):
+                (self._folder / staged_name).unlink()
 
     async def get(self, name: str) -> bytes | None:
         path = self._folder / name
@@ -223,6 +230,20 @@ class Folder:
     async def delete(self, name: str) -> None:
         with translate_store_errors(str(self._folder / name)):
             (self._folder / name).unlink(missing_ok=True)
+
+
+def _link_unless_exists(source: Path, destination: Path) -> bool:
+    """Give `source` the name `destination` unless that exists. Return whether it did."""
+    try:
+        os.link(source, destination)
+    except FileExistsError:
+        return False
+    except OSError:
+        # Some volumes, such as SMB shares, have no hard links. Fall back to a non-atomic check.
+        if destination.exists():
+            return False
+        source.replace(destination)
+    return True
 
 
 def sync_path(path: Path) -> None:
