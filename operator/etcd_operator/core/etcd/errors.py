@@ -165,7 +165,7 @@ def error_from(code: str, detail: str) -> EtcdError:
     elif kind == ErrorKind.UNREACHABLE and any(text in detail for text in _DNS_ERROR_PATTERNS):
         message = "the host name does not resolve"
     elif kind == ErrorKind.NO_LEADER and "timed out" in detail:
-        message = "no leader, or the members are too slow to reach consensus"
+        message = "the request timed out while waiting for a quorum"
     elif kind == ErrorKind.NOT_FOUND and "lease" in detail:
         message = "no such lease"
     elif kind == ErrorKind.AUTH and detail:

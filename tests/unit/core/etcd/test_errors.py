@@ -68,7 +68,7 @@ CONNECTING = "failed to connect to all addresses; last error: "
             "UNAVAILABLE",
             "etcdserver: request timed out",
             ErrorKind.NO_LEADER,
-            "no leader, or the members are too slow to reach consensus",
+            "the request timed out while waiting for a quorum",
         ),
         ("NOT_FOUND", "etcdserver: requested lease not found", ErrorKind.NOT_FOUND, "no such lease"),
         (
