@@ -188,6 +188,12 @@ class Cluster:
                 if time.monotonic() > deadline:
                     return
 
+    def stays_unchanged(self, plural: str, namespace: str | None = None, *, timeout: float) -> bool:
+        """Watch the collection for `timeout` seconds times the timeout factor. Return whether nothing changed."""
+        snapshots = list(self.snapshots(plural, namespace, timeout=timeout))
+        # A relist repeats an unchanged snapshot, so several snapshots do not imply a change.
+        return bool(snapshots) and all(snapshot == snapshots[0] for snapshot in snapshots)
+
     def wait_for(
         self,
         condition: Callable[[Snapshot], bool],

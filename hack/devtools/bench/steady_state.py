@@ -6,7 +6,6 @@ The operator counts its own writes, so a count of zero is also verified against 
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from itertools import groupby
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -144,9 +143,7 @@ def sample(cluster: kube.Cluster, pod: str) -> Sample:
 def wait_for_steady_state(cluster: kube.Cluster) -> None:
     """Wait until no EtcdCluster has changed for QUIET_PERIOD_SECONDS. Raises kube.Timeout."""
     for _ in range(int(STARTUP_TIMEOUT_SECONDS / QUIET_PERIOD_SECONDS)):
-        # A relist repeats an unchanged snapshot, which is not a change.
-        changes = sum(1 for _ in groupby(cluster.snapshots("etcdclusters", NAMESPACE, timeout=QUIET_PERIOD_SECONDS)))
-        if changes <= 1:
+        if cluster.stays_unchanged("etcdclusters", NAMESPACE, timeout=QUIET_PERIOD_SECONDS):
             return
     raise kube.Timeout(f"The EtcdClusters did not reach a steady state within {STARTUP_TIMEOUT_SECONDS:g} s.")
 

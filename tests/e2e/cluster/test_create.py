@@ -132,9 +132,7 @@ def test_steady_state_causes_no_writes(plain: Etcd) -> None:
     etcd = plain
     # Let the bootstrap finish. Steady state begins after five seconds without a change.
     for _ in range(12):
-        # A relist repeats an unchanged snapshot, so compare the versions instead of counting the snapshots.
-        snapshots = etcd.cluster.snapshots("etcdclusters", etcd.namespace, timeout=5)
-        if len({snapshot[etcd.name]["metadata"]["resourceVersion"] for snapshot in snapshots}) == 1:
+        if etcd.cluster.stays_unchanged("etcdclusters", etcd.namespace, timeout=5):
             break
     else:
         pytest.fail("the status keeps changing")
