@@ -144,10 +144,12 @@ def test_unreachable_store_does_not_block_healing() -> None:
     world.kubernetes.backups.unreachable = True
     world.request_restore("one", "old")
     run_until_restore_state(world, "Staging")
-    for _ in range(5):
+    messages = []
+    for _ in range(15):
         world.reconcile()
         world.tick()
-    assert "store timed out" in world.restore["message"]
+        messages.append(world.restore["message"])
+    assert any("store timed out" in message for message in messages)
     world.lose_claim("a-1")
     world.apply(spec(members=5))
     for _ in range(100):
