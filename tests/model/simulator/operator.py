@@ -288,6 +288,9 @@ class Operator:
             self.restart()
         except (KubeError, EtcdError, NameConflictError):
             self._observed_version = -1
+        if kube.writes:
+            # Otherwise, a new object that is deleted before the next reconcile would have no deletion event.
+            self.watches.record_changes()
         return kube.writes
 
     @property

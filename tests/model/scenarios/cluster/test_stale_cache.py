@@ -147,6 +147,13 @@ def test_missed_deletion_is_repaired_after_the_next_list(world: World) -> None:
     assert world.store.get("Service", "a-peers") is not None
 
 
+def test_object_that_is_deleted_right_after_its_creation_is_recreated(world: World) -> None:
+    run_until_exists(world, "ConfigMap", "a-config")
+    world.delete("ConfigMap", "a-config")
+    world.settle()
+    assert world.store.get("ConfigMap", "a-config") is not None
+
+
 def test_failed_watch_is_bypassed(world: World) -> None:
     world.settle()
     world.operator.watches.fail("Service")
