@@ -2,11 +2,15 @@
 
 A probe retries a timeout once, so that a lost packet does not make a member appear down. It also retries a broken
 connection once, because the connection may be left over from the previous reconcile.
+
+If a member times out while the others have a quorum, the probe also appends an entry to the Raft log. The entry
+changes no data. See `_append_log_entry`.
 """
 
 # ruff: noqa: ASYNC109 - timeouts are gRPC deadlines, which also make etcd stop working on the call
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from datetime import UTC, datetime
 from typing import TypeVar
@@ -54,7 +58,7 @@ async def probe_members(
         leaving: Removed members that are shutting down. The waits for a response and for a leader are both short.
         timeout: Seconds per attempt.
         election: Seconds to wait for a member to have a leader.
-        budget: Seconds for the whole probe.
+        budget: Seconds for all queries. Appending the log entry can add a fraction of a second.
     """
     transitioning = {*starting, *leaving}
     answers = await asyncio.gather(
@@ -69,7 +73,27 @@ async def probe_members(
             for name, endpoint in endpoints.items()
         )
     )
-    return dict(zip(endpoints, answers, strict=True))
+    probes = dict(zip(endpoints, answers, strict=True))
+    confirmed = [name for name, probe in probes.items() if probe.linearizable]
+    if confirmed and any(_has_timed_out(probe) for name, probe in probes.items() if name not in transitioning):
+        await _append_log_entry(client, endpoints[confirmed[0]])
+    return probes
+
+
+def _has_timed_out(probe: MemberProbe) -> bool:
+    return probe.status is None and probe.error is not None and probe.error.kind == ErrorKind.TIMEOUT
+
+
+async def _append_log_entry(client: EtcdClient, endpoint: Endpoint) -> None:
+    """Request the alarm list, which etcd serves through the Raft log. A failure is left to the next probe.
+
+    A starting member serves clients only after one of its own proposals has been applied. After it receives a snapshot,
+    its applied index stays behind until the next entry arrives. If the gap exceeds 5,000 entries, it rejects its own
+    proposals with "too many requests" (processInternalRaftRequestOnce in server/etcdserver/v3_server.go). Without
+    writes from clients, that member would never start.
+    """
+    with contextlib.suppress(EtcdError):
+        await client.alarms(endpoint, timeout=_SHORT_TIMEOUT_SECONDS)
 
 
 async def fetch_key_hashes(client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int) -> dict[str, KeyHash]:
