@@ -37,7 +37,7 @@ def test_create_and_delete_cause_no_rbac_denials(etcd: Etcd) -> None:
     [
         ("create", "pods", "--subresource=exec"),
         ("create", "daemonsets"),
-        ("create", "persistentvolumeclaims"),
+        ("update", "persistentvolumeclaims"),
         ("delete", "persistentvolumes"),
         ("delete", "etcdclusters"),
         ("update", "etcdclusters"),  # Patch is allowed for the finalizer, because RBAC has no narrower permission.
