@@ -50,6 +50,9 @@ PYTEST = (sys.executable, "-m", "pytest")
 #: pytest's exit code when it selects no test.
 NO_TESTS_COLLECTED = 5
 
+#: How much longer than its storm a soak may take: for creating the cluster, the recovery, and checking the history.
+SOAK_MARGIN_SECONDS = 1200
+
 EXAMPLES = """examples:
   hack/test                       the default tier
   hack/test all                   also the slow tests and every crash point
@@ -278,7 +281,8 @@ def parse(argv: Sequence[str]) -> Options:
         if len(selectors) > 1:
             parser.error("soak cannot be combined with other selectors")
         selectors = {"all", "e2e"}
-        arguments = ["tests/e2e/faults/test_storm.py", "-s", *arguments]
+        time_limit = f"--override-ini=faulthandler_timeout={flags.minutes * 60 + SOAK_MARGIN_SECONDS:.0f}"
+        arguments = ["tests/e2e/faults/test_storm.py", "-s", time_limit, *arguments]
         variables["STORM_MINUTES"] = str(flags.minutes)
         if flags.seed:
             variables["STORM_SEED"] = flags.seed

@@ -168,6 +168,10 @@ def test_soak_passes_duration_and_seed_to_the_tests(project: Path, monkeypatch: 
     assert (os.environ["STORM_MINUTES"], os.environ["STORM_SEED"]) == ("8.5", "a1")
 
 
+def test_time_limit_of_a_soak_exceeds_its_duration() -> None:
+    assert "--override-ini=faulthandler_timeout=4800" in runner.parse(["soak", "--minutes", "60"]).arguments
+
+
 @pytest.mark.parametrize("argv", [["soak", "e2e"], ["restor"], ["--", "tests/unit/core/test_pki.py"]])
 def test_invalid_selection_is_rejected(argv: list[str]) -> None:
     with pytest.raises(SystemExit):
