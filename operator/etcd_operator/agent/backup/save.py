@@ -20,6 +20,7 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.store.backends import BackupStore, open_store
 from etcd_operator.agent.store.encryption import encryptor
+from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.reading import stored_manifest, verify_stored_backup
 from etcd_operator.agent.store.stream import DamagedError, Packer
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -198,7 +199,9 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
     if await store.create(manifest_name(task.name), content):
         return manifest.to_result()
     existing = await stored_manifest(store, task.name)
-    if existing is not None and existing.backup != task.backup:
+    if existing is None:
+        raise StoreError(f"The manifest of backup {task.name} was created and then deleted during this backup.")
+    if existing.backup != task.backup:
         await store.delete(manifest.data_name)
         return _reuse_existing(task, existing)
     # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.

@@ -6,6 +6,7 @@ because only a few parts are in flight at a time.
 """
 
 import asyncio
+import errno
 import json
 import os
 import secrets
@@ -29,6 +30,8 @@ READ_CHUNK_BYTES = 4 * 1024 * 1024
 MAX_CONCURRENT_REQUESTS = 2
 #: Size limit for objects that `get` reads into memory.
 MAX_SMALL_OBJECT_BYTES = 1024 * 1024
+#: What link(2) returns on a file system without hard links. Some network file systems report a permission error.
+_NO_HARD_LINK_ERRORS = (errno.EPERM, errno.EACCES, errno.EOPNOTSUPP, errno.ENOSYS, errno.EXDEV)
 
 #: The timeout allows for one part on a slow link. An unavailable store is retried for up to a minute.
 _CLIENT_OPTIONS: dict[str, Any] = {"connect_timeout": "10s", "timeout": "180s"}
@@ -208,8 +211,8 @@ class Folder:
     async def create(self, name: str, content: bytes) -> bool:
         """Write under a unique name and then link, so that only one of several concurrent pods succeeds."""
         staged_name = f".{name}.{secrets.token_hex(4)}"
-        await self.put(staged_name, content)
         try:
+            await self.put(staged_name, content)
             with translate_store_errors(str(self._folder / name)):
                 is_created = _link_unless_exists(self._folder / staged_name, self._folder / name)
                 sync_path(self._folder)
@@ -238,7 +241,9 @@ def _link_unless_exists(source: Path, destination: Path) -> bool:
         os.link(source, destination)
     except FileExistsError:
         return False
-    except OSError:
+    except OSError as error:
+        if error.errno not in _NO_HARD_LINK_ERRORS:
+            raise
         # Some volumes, such as SMB shares, have no hard links. Fall back to a non-atomic check.
         if destination.exists():
             return False
