@@ -50,7 +50,7 @@ PYTEST = (sys.executable, "-m", "pytest")
 #: pytest's exit code when it selects no test.
 NO_TESTS_COLLECTED = 5
 
-#: How much longer than its storm a soak may take: for creating the cluster, the recovery, and checking the history.
+#: Time that a soak may take beyond `--minutes`, to create the cluster, let it recover, and check the history.
 SOAK_MARGIN_SECONDS = 1200
 
 EXAMPLES = """examples:

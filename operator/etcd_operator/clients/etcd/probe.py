@@ -88,9 +88,11 @@ async def _append_log_entry(client: EtcdClient, endpoint: Endpoint) -> None:
     """Request the alarm list, which etcd serves through the Raft log. A failure is left to the next probe.
 
     A starting member serves clients only after one of its own proposals has been applied. After it receives a snapshot,
-    its applied index stays behind until the next entry arrives. If the gap exceeds 5,000 entries, it rejects its own
-    proposals with "too many requests" (processInternalRaftRequestOnce in server/etcdserver/v3_server.go). Without
-    writes from clients, that member would never start.
+    it updates its applied index only when the next entry arrives. While that index is more than 5,000 entries behind
+    the commit index, the member rejects its own proposals with "too many requests" (processInternalRaftRequestOnce in
+    server/etcdserver/v3_server.go). Without writes from clients, it would never start.
+
+    Unlike `EtcdClient.write_nothing`, this request is a read. The probe has not verified the member's cluster ID.
     """
     with contextlib.suppress(EtcdError):
         await client.alarms(endpoint, timeout=_SHORT_TIMEOUT_SECONDS)
