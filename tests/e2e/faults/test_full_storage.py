@@ -119,8 +119,10 @@ def expand_and_verify(etcd: Etcd, volumes: LoopVolumes, keys: list[str]) -> None
         volumes.expand(member)
     etcd.wait_reconciled()
     assert set(keys) <= set(etcd.etcdctl("get", "big/", "--prefix", "--keys-only").split())
+    last_key = keys[-1].encode()
     for member in MEMBERS:
-        assert len(etcd.read_from(member, keys[-1])) == len(VALUE)
+        page = etcd.call_member(member, lambda client, endpoint: client.range(endpoint, last_key, b"", limit=1))
+        assert [len(pair.value) for pair in page.pairs] == [len(VALUE)]
     assert "RemovingMember" not in etcd.event_reasons()
 
 
