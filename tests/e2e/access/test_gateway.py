@@ -1,5 +1,6 @@
 """Patroni, a client of the JSON gateway that discovers members, keeps its leader key while the members restart."""
 
+import time
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,19 @@ def cluster_network_prefix(local: LocalCluster, folder: Path) -> list[str]:
     return [*enter, "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(resolv_conf)]
 
 
+def wait_for_cluster_version(etcd: Etcd) -> None:
+    """Wait until each member reports a storage version, which etcd derives from the cluster version.
+
+    For a few seconds after its bootstrap, etcd reports cluster version 3.0. Patroni then selects an API path that no
+    longer exists, and exits.
+    """
+    deadline = time.monotonic() + 60
+    for member in etcd.pods():
+        while not etcd.call_member(member, lambda client, endpoint: client.status(endpoint)).storage_version:
+            assert time.monotonic() < deadline, f"{member} reports no storage version"
+            time.sleep(0.2)
+
+
 def restart_with(etcd: Etcd, patch: dict[str, object]) -> None:
     """Patch the EtcdCluster, and wait until every member has restarted and the cluster matches its spec."""
     uids = {name: pod["metadata"]["uid"] for name, pod in etcd.pods().items()}
@@ -36,6 +50,7 @@ def restart_with(etcd: Etcd, patch: dict[str, object]) -> None:
 def test_patroni_keeps_its_leader_key_through_rolling_restarts(etcd: Etcd, local: LocalCluster, tmp_path: Path) -> None:
     etcd.create(proxy={"replicas": 1}, clients=[{"name": "patroni", "omitCommonName": True}])
     etcd.wait_reconciled()
+    wait_for_cluster_version(etcd)
     secret = etcd.secret("client-patroni")
     assert inspect(secret["tls.crt"]).common_name == ""
     grpc_url, http_url = secret["endpoints"].decode(), secret["http-endpoints"].decode()
