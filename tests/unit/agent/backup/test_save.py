@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from obstore.store import LocalStore, MemoryStore
@@ -208,3 +209,15 @@ async def test_backup_above_the_expected_revision_is_reported_without_a_download
     monkeypatch.setenv(NAME_VARIABLE, "daily")
     assert (await stage.download_snapshot(tmp_path, "restored", max_revision, 2**31))["revision"] == 7
     assert (tmp_path / "restored.staging/snapshot.db").exists() == downloaded
+
+
+async def test_save_is_retried_if_a_conflicting_manifest_cannot_be_found(
+    sources: Sources, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = Bucket(MemoryStore(), "tenant-a/")
+    monkeypatch.setattr(store, "create", AsyncMock(return_value=False))
+    sources.may_end["one"].set()
+    with pytest.raises(AgentError, match="created and then deleted") as raised:
+        await begin(store, "one")
+    assert raised.value.retryable
+    assert await store.get("daily.json") is None
