@@ -35,7 +35,7 @@ _BASE_FLAGS = {
     "secure-port": "6443",
     "endpoint-reconciler-type": "lease",
 }
-HOSTED_TIMEOUT_SECONDS = 5.0
+API_REQUEST_TIMEOUT_SECONDS = 5.0
 
 
 @dataclass(kw_only=True, slots=True)
@@ -113,7 +113,7 @@ class HostedApiServer:
         }
 
     def request(
-        self, address: str, method: str, path: str, *, timeout: float = HOSTED_TIMEOUT_SECONDS, **options: Any
+        self, address: str, method: str, path: str, *, timeout: float = API_REQUEST_TIMEOUT_SECONDS, **options: Any
     ) -> requests.Response:
         """Send a request to the API server at this pod IP. `timeout` is in seconds, and is extended under load."""
         headers = {"Authorization": f"Bearer {self.token}", "Connection": "close"}
@@ -139,7 +139,7 @@ class HostedApiServer:
                 response.raise_for_status()
                 yield response.iter_lines()
 
-    def put(self, name: str, *, timeout: float = HOSTED_TIMEOUT_SECONDS) -> None:
+    def put(self, name: str, *, timeout: float = API_REQUEST_TIMEOUT_SECONDS) -> None:
         """Create a ConfigMap through a random ready pod. Raises requests.RequestException."""
         address = secrets.choice(sorted(self.pods().values()))
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
