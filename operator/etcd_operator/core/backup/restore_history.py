@@ -7,6 +7,7 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID/rollback`: the request was rolled back.
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
+- `CLUSTER_ID/source`: the members were switched to a backup of the etcd cluster with this ID.
 """
 
 import re
@@ -14,10 +15,11 @@ from collections.abc import Iterable
 
 ABANDONED_SUFFIX = "/abandoned"
 REPLACED_SUFFIX = "/replaced"
+SOURCE_SUFFIX = "/source"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
 
-_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}(/(rollback|abandoned|replaced))?")
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}(/(rollback|abandoned|replaced|source))?")
 
 
 def split_history(text: str) -> frozenset[str]:
@@ -44,6 +46,11 @@ def validate_history(text: str) -> None:
 def former_cluster_ids(history: Iterable[str]) -> frozenset[str]:
     """Return the etcd cluster IDs that the cluster had before its current one."""
     return frozenset(entry.removesuffix(REPLACED_SUFFIX) for entry in history if entry.endswith(REPLACED_SUFFIX))
+
+
+def source_cluster_ids(history: Iterable[str]) -> frozenset[str]:
+    """Return the IDs of the etcd clusters whose backups the cluster was created from or restored to."""
+    return frozenset(entry.removesuffix(SOURCE_SUFFIX) for entry in history if entry.endswith(SOURCE_SUFFIX))
 
 
 def request_key(request: str, *, rollback: bool) -> str:

@@ -1,0 +1,26 @@
+"""Says where the data of an EtcdCluster came from.
+
+A name does not identify data: an EtcdCluster that is deleted with its volumes and applied again is empty. Nor does one
+etcd cluster ID, because every restore, rollback, quorum recovery and migration changes it.
+"""
+
+from collections.abc import Iterable
+
+from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.core.backup.restore_history import former_cluster_ids, source_cluster_ids
+
+
+def lineage(cluster_id: str, history: Iterable[str]) -> frozenset[str]:
+    """Return the etcd cluster IDs that data descends from, given its current ID and its restore history.
+
+    These are the current ID, the former ones, and those of the backups that were restored.
+    """
+    entries = tuple(history)
+    return former_cluster_ids(entries) | source_cluster_ids(entries) | {cluster_id}
+
+
+def cluster_lineage(status: EtcdClusterStatus) -> frozenset[str]:
+    """Return the `lineage` of an EtcdCluster's present data. It is empty until the bootstrap is recorded."""
+    if status.bootstrap is None:
+        return frozenset()
+    return lineage(status.bootstrap.cluster_id, status.restore_history or ())

@@ -1,0 +1,15 @@
+"""Tests which etcd cluster IDs the data of an EtcdCluster descends from."""
+
+from etcd_operator.api.cluster.status import Bootstrap, EtcdClusterStatus
+from etcd_operator.core.backup.lineage import cluster_lineage
+
+
+def test_lineage_has_current_former_and_source_ids() -> None:
+    history = ("request", "request/rollback", "other/abandoned", "b/replaced", "a/source")
+    status = EtcdClusterStatus(bootstrap=Bootstrap(cluster_id="c", id="one"), restore_history=history)
+
+    assert cluster_lineage(status) == {"a", "b", "c"}
+
+
+def test_cluster_has_no_lineage_before_its_bootstrap() -> None:
+    assert cluster_lineage(EtcdClusterStatus()) == frozenset()
