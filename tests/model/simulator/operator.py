@@ -7,7 +7,7 @@ before or after any write to Kubernetes or etcd, which discards its in-memory st
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from types import SimpleNamespace
 from typing import Any, Literal, TypeVar, cast
 
@@ -82,7 +82,10 @@ class StoreKube:
         self.reads = 0
         self.cache = WatchCache(cast(Kube, self))
         self._dead = False
-        self.server_time: datetime | None = None
+
+    @property
+    def server_time(self) -> datetime:
+        return self._store.now
 
     def may_write(self) -> bool:
         return not self._dead
@@ -234,6 +237,8 @@ class Operator:
         self._clock = clock
         self._meanwhile = meanwhile
         self.domain = "cluster.local"
+        #: How far the wall clock of the operator's node is ahead of all other clocks. It can change at any time.
+        self.clock_offset = timedelta()
         self._id_count = 0
         self._observed_version = -1
         self._loop = asyncio.new_event_loop()
@@ -256,7 +261,7 @@ class Operator:
             events=SimpleNamespace(emit=self._emit),
             settings=Settings(cluster_domain=self.domain, agent_image="operator:1"),
             prober=SimpleNamespace(members=self._probe_members, tls=self._probe_tls),
-            clock=Clock(now=self._clock, monotonic=lambda: self._clock().timestamp()),
+            clock=Clock(now=lambda: self._clock() + self.clock_offset, monotonic=lambda: self._clock().timestamp()),
             new_id=self._next_id,
         )
         self.controller = EtcdClusterController(self.context)

@@ -51,6 +51,11 @@ class Store:
         #: Called just after an object is removed.
         self.on_gone: Callable[[Manifest], None] = lambda manifest: None
 
+    @property
+    def now(self) -> datetime:
+        """The time on the API server's clock."""
+        return self._clock()
+
     def get(self, kind: str, name: str) -> Manifest | None:
         return self._objects.get((kind, name))
 

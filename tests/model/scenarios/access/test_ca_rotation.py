@@ -16,7 +16,6 @@ from etcd_operator.core.kube.names import FORCE_CA_ROTATION, object_labels
 from etcd_operator.core.pki.inspection import split_bundle
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.etcd import Process
-from model.simulator.operator import Operator
 from model.simulator.tls import is_trusted
 from model.simulator.world import World
 from support.manifests import secret_data
@@ -344,16 +343,10 @@ def test_fast_operator_clock_does_not_shorten_grace_period(world: World, monkeyp
     """The Secret's write time and the current time must come from the same clock."""
     monkeypatch.setitem(globals(), "GRACE", 30.0)
     world.apply(spec())
-    world.operator.close()
-    world.operator = Operator(world.store, world.etcd, lambda: world.now + timedelta(minutes=1), world.kubernetes.run)
-
-    def sync_server_time(_: int) -> None:
-        world.operator.kube.server_time = world.now
-
-    sync_server_time(0)
+    world.operator.clock_offset = timedelta(minutes=1)
     before = ca_certificate(world, "client")
     request_rotation(world, "client")
-    rotate(world, rounds=300, between=sync_server_time)
+    rotate(world, rounds=300)
     check_rotated(world, "client", before)
 
 

@@ -150,14 +150,12 @@ def test_fast_operator_clock_does_not_replace_the_ca(world: World) -> None:
     world.apply(spec())
     world.settle()
     before = secret_data(world.store.get("Secret", "a-peer-ca"))
-    server_time = world.now
+    world.operator.clock_offset = PAST_CA_EXPIRY
     world.operator.restart()
-    world.now += PAST_CA_EXPIRY
     for _ in range(20):
-        world.operator.kube.server_time = server_time
         world.reconcile()
     assert secret_data(world.store.get("Secret", "a-peer-ca")) == before
-    world.now = server_time
+    world.operator.clock_offset = timedelta()
     world.operator.restart()
     assert_recovered(world)
 
