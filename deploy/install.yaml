@@ -1151,8 +1151,10 @@ spec:
                 type: string
               conditions:
                 description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete,
-                  and the message gives the cause and says what was retained. Ready: it is Complete, and status.warning
-                  is not Corrupt. DeletionBlocked: present only while the stored backup cannot be deleted.'
+                  and the message gives the cause and says what was retained. Ready: it is Complete, this object
+                  took the snapshot, and status.warning is not Corrupt. A recreated EtcdBackup that found its stored
+                  backup is Complete and can be restored, but not Ready. DeletionBlocked: present only while the
+                  stored backup cannot be deleted.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:

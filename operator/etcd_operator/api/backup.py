@@ -134,7 +134,8 @@ class EtcdBackupStatus(ApiModel):
     """Time when the backup completed."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete, and the message gives
-    the cause and says what was retained. Ready: it is Complete, and status.warning is not Corrupt.
+    the cause and says what was retained. Ready: it is Complete, this object took the snapshot, and status.warning
+    is not Corrupt. A recreated EtcdBackup that found its stored backup is Complete and can be restored, but not Ready.
     DeletionBlocked: present only while the stored backup cannot be deleted.
     """
 

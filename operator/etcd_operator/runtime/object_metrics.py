@@ -66,7 +66,8 @@ LAST_DEFRAGMENTATION = Gauge(
     (*CLUSTER_LABELS, "result"),
 )
 LAST_BACKUP = Gauge(
-    "last_backup_timestamp_seconds", "Unix time of the snapshot in the newest Ready EtcdBackup, scheduled or not."
+    "last_backup_timestamp_seconds",
+    "Unix time of the snapshot in the newest Completed EtcdBackup that is not marked Corrupt, scheduled or not.",
 )
 BACKUP_TOO_OLD = Gauge(
     "backup_too_old",
@@ -186,7 +187,7 @@ def _cluster_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Samp
 
 
 def _backup_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:
-    if _find_condition(status, "Ready").get("status") == "True" and "startedAt" in status:
+    if status.get("phase") == "Completed" and status.get("warning") != "Corrupt" and "startedAt" in status:
         yield Sample(LAST_BACKUP, labels, _unix_time(status["startedAt"]))
 
 

@@ -142,7 +142,11 @@ def recovery_progress(lost_at: datetime, cluster: EtcdCluster) -> Progress:
 def backup_progress(backup: EtcdBackup) -> Progress:
     if backup.status.phase == "Failed":
         raise OperationError(f"EtcdBackup {backup.metadata.name} failed. {backup.status.message}")
-    return Progress(_describe(backup), done=backup.status.phase == "Completed")
+    is_completed = backup.status.phase == "Completed"
+    ready = find_condition(backup.status.conditions, "Ready")
+    if is_completed and ready and ready.status != "True":
+        raise OperationError(f"EtcdBackup {backup.metadata.name} is not Ready. {backup.status.message}")
+    return Progress(_describe(backup), done=is_completed)
 
 
 def restore_progress(restore: EtcdRestore) -> Progress:

@@ -30,6 +30,14 @@ def test_latest_backup_skips_unusable_and_replaced_data() -> None:
     assert latest_backup([*others, good]) == good
 
 
+@pytest.mark.parametrize("reason", ["AlreadyStored", "SourceCorrupt"])
+def test_waiting_for_a_backup_fails_if_it_completes_without_becoming_ready(reason: str) -> None:
+    ready = condition("Ready", "Saved") | {"status": "True"}
+    assert progress.backup_progress(backup("new", conditions=[ready])).done
+    with pytest.raises(progress.OperationError, match="is not Ready"):
+        progress.backup_progress(backup("old", conditions=[ready | {"status": "False", "reason": reason}]))
+
+
 def test_default_store_must_be_unambiguous() -> None:
     specs = [backup(claim).spec.model_dump() | {"schedule": "@daily"} for claim in ("x", "y")]
     schedules = [EtcdBackupSchedule.model_validate({"spec": spec}) for spec in specs]

@@ -54,11 +54,13 @@ def test_objects_are_counted_only_while_leading() -> None:
     assert not any(series(metrics, gauge.name) for gauge in GAUGES)
 
 
-def test_last_backup_is_newest_ready_backup_that_exists() -> None:
+def test_last_backup_is_newest_usable_backup_that_exists() -> None:
     metrics = Metrics()
-    record(metrics, "EtcdBackup", "new", "Ready=True", startedAt="1970-01-01T00:00:20Z")
-    record(metrics, "EtcdBackup", "old", "Ready=True", startedAt="1970-01-01T00:00:10Z")
-    record(metrics, "EtcdBackup", "corrupt", "Ready=False", startedAt="1970-01-01T00:00:30Z")
+    record(metrics, "EtcdBackup", "new", "Ready=False", phase="Completed", startedAt="1970-01-01T00:00:20Z")
+    record(metrics, "EtcdBackup", "old", "Ready=True", phase="Completed", startedAt="1970-01-01T00:00:10Z")
+    later = "1970-01-01T00:00:30Z"
+    record(metrics, "EtcdBackup", "corrupt", "Ready=False", phase="Completed", warning="Corrupt", startedAt=later)
+    record(metrics, "EtcdBackup", "damaged", "Ready=False", phase="Failed", startedAt=later)
     assert series(metrics, "last_backup_timestamp_seconds") == {("ns", "a"): 20}
     metrics.record_object(Key("EtcdBackup", "ns", "new"), None)
     assert series(metrics, "last_backup_timestamp_seconds") == {("ns", "a"): 10}

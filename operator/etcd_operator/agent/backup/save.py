@@ -54,6 +54,8 @@ class Task:
     former_cluster_ids: Sequence[str] = ()
     #: Find the stored backup with the ID `backup`, and never take a snapshot.
     lookup_only: bool = False
+    #: Fail instead of adopting a backup that an earlier EtcdBackup of the same name stored.
+    must_be_new: bool = False
     #: The age public keys to encrypt for. Empty for no encryption.
     recipients: Sequence[str] = ()
     #: Set for an unencrypted safety snapshot, which saves the current data before a restore. It names the backup that
@@ -68,7 +70,9 @@ class Task:
         """
         if manifest.backup == self.backup:
             return True
-        if self.lookup_only or (manifest.namespace, manifest.cluster) != (self.namespace, self.cluster):
+        if self.lookup_only or self.must_be_new:
+            return False
+        if (manifest.namespace, manifest.cluster) != (self.namespace, self.cluster):
             return False
         return manifest.cluster_id in (self.cluster_id, *self.former_cluster_ids)
 

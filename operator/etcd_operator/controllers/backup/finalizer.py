@@ -58,7 +58,11 @@ class BackupFinalizer:
         """Run the next deletion step. Return None when finished."""
         if STORED_BACKUP_FINALIZER not in observed.backup.metadata.finalizers:
             return None
-        if observed.backup.spec.deletion_policy == "Retain" or observed.has_succeeded:
+        if observed.has_succeeded:
+            return None
+        if observed.backup.spec.deletion_policy == "Retain":
+            if observed.job:  # The garbage collector does not stop the Job if the user orphaned it.
+                await delete_job(self._kube, observed.job)
             return None
         if not owns_stored_backup(observed.backup):
             message = (
@@ -68,6 +72,9 @@ class BackupFinalizer:
             )
             self._events.emit(observed.raw, "Warning", "StoredBackupKept", message)
             return None
+        if observed.used_by:
+            cause = f"{observed.used_by} uses it. The deletion continues when that restore has ended."
+            return _blocked(cause, BLOCKED_DELETE_POLL_SECONDS)
         save_job = await self._observer.get_job(observed, "save")
         if save_job is not None:  # The save Job could write the backup again after its deletion.
             await delete_job(self._kube, save_job)

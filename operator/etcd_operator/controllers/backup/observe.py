@@ -12,6 +12,7 @@ from time import monotonic
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.agent_image import AgentImage
+from etcd_operator.clients.kube.backup_users import find_backup_users
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.clients.kube.warning_events import list_warnings
@@ -42,7 +43,7 @@ class Observer:
         """Parse the EtcdBackup and, if it has work left, read its Job."""
         observed = Observation(backup=EtcdBackup.model_validate(raw), raw=raw, at=now)
         if observed.backup.metadata.deletion_timestamp:
-            return await self._with_job(observed, "remove")
+            return await self._with_user(await self._with_job(observed, "remove"))
         return observed if observed.is_finished else await self._with_job(observed, "save")
 
     async def get_job(self, observed: Observation, purpose: str) -> KubeObject | None:
@@ -67,6 +68,14 @@ class Observer:
         since = pods[-1].created_at if pods else None
         warnings = await list_warnings(self._kube, namespace, observed.active_pod or job, since)
         return replace(observed, cluster=await self._get_cluster(observed), warnings=tuple(warnings))
+
+    async def _with_user(self, observed: Observation) -> Observation:
+        """Add the restore that uses a terminating backup, if its stored data is about to be deleted."""
+        backup = observed.backup
+        if observed.job or backup.spec.deletion_policy == "Retain" or backup.status.phase != "Completed":
+            return observed
+        users = await find_backup_users(self._kube, backup.metadata.namespace)
+        return replace(observed, used_by=users.get(backup.metadata.name, ""))
 
     async def _get_cluster(self, observed: Observation) -> EtcdCluster | None:
         backup = observed.backup

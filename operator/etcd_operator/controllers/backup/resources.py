@@ -13,7 +13,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
-from etcd_operator.core.backup.identity import stored_backup_id
+from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
 from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access, with_identity
 from etcd_operator.core.helper.pod import (
@@ -92,6 +92,7 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         "certificate": _CERTIFICATE_PATH if tls else "",
         "verify": backup.spec.verify,
         "recipients": backup.spec.recipients,
+        "must_be_new": needs_new_snapshot(backup),
         "restore_source": _restore_source(backup),
     }
     access = replace(access, labels={**access.labels, CLIENT_OF: cluster.metadata.name})

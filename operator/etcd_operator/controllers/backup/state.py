@@ -55,6 +55,8 @@ class Observation:
     secrets: Mapping[str, frozenset[str] | None] = field(default_factory=dict)
     #: Whether the claim of a volume store exists.
     claim_exists: bool = True
+    #: For a terminating backup: an unfinished restore or bootstrap that uses it, as "KIND NAME", or "" if none does.
+    used_by: str = ""
     #: The Job, and its pods from the oldest to the newest.
     job: KubeObject | None = None
     pods: tuple[Pod, ...] = ()
@@ -137,6 +139,11 @@ class Observation:
         """The ID of the stored backup that the Job reported, or else the ID that the object records."""
         manifest = self.result or self.stored_manifest or {}
         return str(manifest.get("backup") or stored_backup_id(self.backup))
+
+    @property
+    def is_adopted(self) -> bool:
+        """Whether an earlier EtcdBackup with this name took the snapshot."""
+        return self.backup_id != self.backup.metadata.uid
 
     @property
     def failed_permanently(self) -> bool:

@@ -84,7 +84,9 @@ def build_status(observed: Observation, report: BackupReport) -> EtcdBackupStatu
         url=backup_url(
             backup.spec.store, backup.metadata.name, observed.backup_id, encrypted=bool(backup.spec.recipients)
         ),
-        conditions=backup_conditions(backup, report.phase, report.reason, report.message, observed.at),
+        conditions=backup_conditions(
+            backup, report.phase, report.reason, report.message, observed.at, is_adopted=observed.is_adopted
+        ),
         **fields,
     )
 
@@ -134,9 +136,9 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     if details["warning"] in _WARNINGS:
         reason, warning = _WARNINGS[details["warning"]]
         sentences.append(warning)
-    if observed.backup_id != observed.backup.metadata.uid:
+    if observed.is_adopted:
         sentences[0] = f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
-        sentences.append("To take a new snapshot, use a different name.")
+        sentences.append("No new snapshot was taken. To take one, use a different name.")
     return BackupReport("Completed", reason, " ".join(sentences))
 
 

@@ -13,11 +13,11 @@ import structlog
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule, EtcdBackupScheduleStatus
+from etcd_operator.clients.kube.backup_users import find_backup_users
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS
 from etcd_operator.controllers.schedule.plan.backups import (
-    backups_in_use,
     build_backup,
     parse_backup_record,
     parse_schedule_name,
@@ -134,11 +134,8 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         candidates = [record for record in (*observed.replaced_backups, *expired) if not record.terminating]
         if not candidates:
             return []
-        namespace = observed.schedule.metadata.namespace
-        by_restore = await reader.scan(ETCDRESTORES, namespace, lambda restore: backups_in_use([restore], []))
-        by_cluster = await reader.scan(ETCDCLUSTERS, namespace, lambda cluster: backups_in_use([], [cluster]))
-        names_in_use = {name for names in (*by_restore, *by_cluster) for name in names}
-        return [record for record in candidates if record.name not in names_in_use]
+        users = await find_backup_users(reader, observed.schedule.metadata.namespace)
+        return [record for record in candidates if record.name not in users]
 
     async def _delete(self, namespace: str, record: BackupRecord) -> None:
         """Delete an EtcdBackup and its stored data. A backup that never started has no data.

@@ -8,7 +8,10 @@ name. A copy with another namespace or name therefore cannot claim or delete the
 import re
 
 from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP
+
+_HOOK_ANNOTATIONS = ("helm.sh/hook", "argocd.argoproj.io/hook")
 
 
 def backup_id_annotation(backup: EtcdBackup, backup_id: str) -> str:
@@ -44,3 +47,12 @@ def owns_stored_backup(backup: EtcdBackup) -> bool:
 def is_recreated(backup: EtcdBackup) -> bool:
     """Return whether the object refers to a backup that an earlier object with its name wrote."""
     return stored_backup_id(backup) != backup.metadata.uid
+
+
+def needs_new_snapshot(backup: EtcdBackup) -> bool:
+    """Return whether the backup guards a change that follows it, so that an earlier snapshot is of no use.
+
+    Any other EtcdBackup whose name is in the store may have been applied again from Git, and must stay restorable.
+    """
+    is_hook = any(key in backup.metadata.annotations for key in _HOOK_ANNOTATIONS)
+    return is_hook or SAFETY_SNAPSHOT_LABEL in backup.metadata.labels

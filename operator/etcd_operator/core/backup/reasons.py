@@ -34,6 +34,7 @@ class BackupReason(StrEnum):
     SAVED_WITHOUT_QUORUM = "SavedWithoutQuorum"
     RESTORE_NOT_TESTED = "RestoreNotTested"
     SOURCE_CORRUPT = "SourceCorrupt"
+    ALREADY_STORED = "AlreadyStored"
     # Phase Failed.
     FAILED = "Failed"
     DAMAGED = "Damaged"

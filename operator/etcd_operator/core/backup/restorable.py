@@ -48,12 +48,21 @@ def not_found_problem(kind: str, name: str) -> Problem:
     return Problem(reason=reason, message=message)
 
 
-def backup_conditions(backup: EtcdBackup, phase: str, reason: str, message: str, at: datetime) -> tuple[Condition, ...]:
-    """Build the conditions of an EtcdBackup. A backup of corrupt data is Complete, but not Ready."""
+def backup_conditions(
+    backup: EtcdBackup, phase: str, reason: str, message: str, at: datetime, *, is_adopted: bool = False
+) -> tuple[Condition, ...]:
+    """Build the conditions of an EtcdBackup. A backup of corrupt data is Complete, but not Ready.
+
+    Args:
+        is_adopted: An earlier object with this name took the snapshot. The backup is then not Ready either, because
+            whoever waits for it expects a snapshot of the current data.
+    """
     is_complete = phase == "Completed"
     is_ready = is_complete and reason != BackupReason.SOURCE_CORRUPT
     complete = ConditionState("Complete", "True" if is_complete else "False", reason, message)
     ready = ConditionState("Ready", "True" if is_ready else "False", reason, message)
+    if is_ready and is_adopted:
+        ready = ConditionState("Ready", "False", BackupReason.ALREADY_STORED, message)
     failed = ConditionState("Failed", "False", BackupReason.AS_EXPECTED, "The backup has not failed.")
     if phase == "Failed":
         failed = ConditionState("Failed", "True", reason, message)

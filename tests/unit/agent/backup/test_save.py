@@ -195,6 +195,20 @@ async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: 
         await save(replace(ORIGINAL, backup="new", **change), store, EtcdClient(), Progress())
 
 
+async def test_backup_that_must_be_new_fails_and_keeps_the_stored_backup(sources: Sources) -> None:
+    store = await store_with_backup(sources)
+    stored = await store.get("daily.json")
+    with pytest.raises(AgentError, match="Choose another name") as refused:
+        await save(replace(ORIGINAL, backup="new", must_be_new=True), store, EtcdClient(), Progress())
+    assert not refused.value.retryable
+    assert await store.get("daily.json") == stored
+
+
+async def test_retry_of_a_backup_that_must_be_new_finds_its_own_snapshot(sources: Sources) -> None:
+    store = await store_with_backup(sources)
+    assert (await save(replace(ORIGINAL, must_be_new=True), store, EtcdClient(), Progress()))["backup"] == "uid-one"
+
+
 async def test_lookup_does_not_replace_a_missing_backup_with_a_new_snapshot() -> None:
     with pytest.raises(AgentError, match="backup daily does not exist"):
         await save(replace(ORIGINAL, lookup_only=True), Bucket(MemoryStore(), ""), EtcdClient(), Progress())

@@ -6,15 +6,17 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.controllers.backup.controller import EtcdBackupController
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.runtime.controller import Key, Result
-from support.backups import SAVE_RESULT, cluster, raw_backup, save_container_status
+from support.backups import S3, SAVE_RESULT, cluster, raw_backup, save_container_status
 from support.fakes.api import Api
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
 from support.helpers import agent_error, agent_result
+from support.restores import manifest as restore
 
 KEY = Key("EtcdBackup", "home", "nightly")
 
@@ -212,6 +214,78 @@ def test_imported_backup_completes_without_its_cluster() -> None:
     world.settle()
     assert world.status["message"].startswith("Found an existing backup with this name from 2026-12-01 11:59 UTC.")
     assert world.status["url"].endswith("nightly.original.db.zst")
+
+
+@pytest.mark.parametrize("annotations", [{}, {BACKUP_ID: "home/nightly/original"}], ids=["manifest", "export"])
+def test_backup_that_took_no_snapshot_is_restorable_but_not_ready(annotations: dict[str, str]) -> None:
+    world = World()
+    world.objects["EtcdBackup", "home", "nightly"]["metadata"]["annotations"] = annotations
+    world.create_cluster()
+    world.settle()
+    world.finish_job(agent_result({**SAVE_RESULT, "backup": "original"}))
+    world.settle()
+    conditions = {entry["type"]: (entry["status"], entry["reason"]) for entry in world.status["conditions"]}
+    assert world.status["phase"] == "Completed"
+    assert (conditions["Complete"], conditions["Ready"]) == (("True", "Saved"), ("False", "AlreadyStored"))
+
+
+@pytest.mark.parametrize(
+    ("metadata", "must_be_new"),
+    [
+        ({}, False),
+        ({"annotations": {"helm.sh/hook": "pre-upgrade"}}, True),
+        ({"annotations": {"argocd.argoproj.io/hook": "PreSync"}}, True),
+        ({"labels": {SAFETY_SNAPSHOT_LABEL: "back"}}, True),
+    ],
+)
+def test_hook_and_safety_snapshot_require_a_new_snapshot(metadata: Manifest, must_be_new: bool) -> None:
+    world = World()
+    world.objects["EtcdBackup", "home", "nightly"]["metadata"].update(metadata)
+    world.create_cluster()
+    world.settle()
+    assert json.loads(job_variable(world, TASK_VARIABLE))["must_be_new"] == must_be_new
+
+
+def test_retain_wins_over_a_cached_delete_policy() -> None:
+    world = World(deletionPolicy="Delete")
+    world.settle()
+    world.delete_backup()
+    sync_cache(world.controller._cache, json.loads(json.dumps(list(world.objects.values()))))
+    world.objects["EtcdBackup", "home", "nightly"]["spec"]["deletionPolicy"] = "Retain"
+    world.settle()
+    assert ("EtcdBackup", "home", "nightly") not in world.objects
+    assert world.jobs() == []
+
+
+def test_retain_stops_a_removal_that_has_begun() -> None:
+    """The garbage collector would leave the Job running after `kubectl delete --cascade=orphan`."""
+    world = World(deletionPolicy="Delete")
+    world.settle()
+    world.delete_backup()
+    world.settle()
+    world.objects["EtcdBackup", "home", "nightly"]["spec"]["deletionPolicy"] = "Retain"
+    world.settle()
+    assert "delete Job nightly-0a1b2c3d-remove" in world.writes
+
+
+@pytest.mark.parametrize(
+    "source", [{"backupRef": {"name": "nightly"}}, {"location": {"store": S3, "name": "nightly"}}], ids=["ref", "store"]
+)
+def test_stored_data_is_not_deleted_while_a_restore_uses_it(source: Manifest) -> None:
+    world = World(deletionPolicy="Delete")
+    world.create_cluster()
+    world.settle()
+    world.finish_job(agent_result(SAVE_RESULT))
+    world.settle()
+    user = {**restore(**{"from": source}), "metadata": {"name": "back", "namespace": "home"}}
+    world.put(user)
+    world.delete_backup()
+    world.settle()
+    assert "remove" not in world.jobs()
+    assert "EtcdRestore back uses it" in world.status["message"]
+    world.put({**user, "status": {"phase": "Completed"}})
+    world.settle()
+    assert world.jobs() == ["remove"]
 
 
 @pytest.mark.parametrize("consent", [{}, {OWNS_STORED_BACKUP: "uid-before-the-export"}])

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord
@@ -105,19 +104,3 @@ def _parse_scheduled_time(name: str) -> datetime | None:
         return datetime.strptime(match[2], _TIME_FORMAT).replace(tzinfo=UTC) if match else None
     except ValueError:
         return None
-
-
-def backups_in_use(restores: Iterable[Manifest], clusters: Iterable[Manifest]) -> frozenset[str]:
-    """Return the names of the backups that an unfinished restore or cluster bootstrap uses."""
-    names = set()
-    for cluster in clusters:
-        source = ((cluster.get("spec") or {}).get("bootstrap") or {}).get("from") or {}
-        if not (cluster.get("status") or {}).get("bootstrap"):
-            names |= {(source.get(field) or {}).get("name", "") for field in ("backupRef", "location")}
-    for restore in map(EtcdRestore.model_validate, restores):
-        if restore.status.phase not in FINISHED_RESTORE_PHASES:
-            names |= {
-                restore.status.backup or "",
-                restore.spec.from_.backup_ref.name if restore.spec.from_.backup_ref else "",
-            }
-    return frozenset(names)
