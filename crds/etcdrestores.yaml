@@ -149,8 +149,10 @@ spec:
                           minLength: 1
                           maxLength: 253
                     scheduleRef:
-                      description: An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
-                        when the restore starts.
+                      description: |-
+                        An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts.
+
+                        The restore fails if that backup may lack the data of earlier ones, which the schedule lists in status.heldBackups.
                       type: object
                       required:
                         - name

@@ -1555,7 +1555,8 @@ spec:
                 type: object
               retention:
                 description: When to delete EtcdBackups and their stored data. A backup is deleted only if it exceeds
-                  every limit that is set and a newer successful backup exists. If omitted, all backups are retained.
+                  every limit that is set and a newer successful backup exists. Nothing is deleted while status.heldBackups
+                  is set. If omitted, all backups are retained.
                 properties:
                   keepLast:
                     description: Number of most recent successful backups to retain.
@@ -1874,9 +1875,53 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              heldBackups:
+                description: Earlier backups whose data lastBackup may lack, because it is from unrelated data or
+                  the number of keys fell by more than half. One is listed for each etcd cluster ID. While this
+                  is set, no backup expires, and restores by scheduleRef fail.
+                items:
+                  description: A backup of the schedule.
+                  properties:
+                    clusterID:
+                      description: etcd's cluster ID in hexadecimal.
+                      maxLength: 512
+                      type: string
+                    keys:
+                      description: Number of keys in the snapshot.
+                      type: integer
+                    name:
+                      description: Name of the EtcdBackup.
+                      maxLength: 512
+                      type: string
+                    size:
+                      anyOf:
+                      - type: integer
+                      - type: string
+                      description: Uncompressed size of the snapshot.
+                      maxLength: 32
+                      x-kubernetes-int-or-string: true
+                    time:
+                      description: Time when the backup was taken.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                  required:
+                  - name
+                  - time
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
               lastBackup:
                 description: Most recent backup that completed and passed verification.
                 properties:
+                  clusterID:
+                    description: etcd's cluster ID in hexadecimal.
+                    maxLength: 512
+                    type: string
+                  keys:
+                    description: Number of keys in the snapshot.
+                    type: integer
                   name:
                     description: Name of the EtcdBackup.
                     maxLength: 512
@@ -1916,8 +1961,8 @@ spec:
                 type: integer
               phase:
                 description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has a
-                  problem, or a backup is overdue. Suspended: spec.suspend is true, or the cluster is hibernated.
-                  Invalid: a field of the spec must be corrected.'
+                  problem, a backup is overdue, or retention is paused. Suspended: spec.suspend is true, or the
+                  cluster is hibernated. Invalid: a field of the spec must be corrected.'
                 enum:
                 - Active
                 - Degraded
@@ -6585,8 +6630,12 @@ spec:
                     - message: must specify exactly one of name or snapshot
                       rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
                   scheduleRef:
-                    description: An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
+                    description: 'An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
                       when the restore starts.
+
+
+                      The restore fails if that backup may lack the data of earlier ones, which the schedule lists
+                      in status.heldBackups.'
                     properties:
                       name:
                         description: Name of the object.

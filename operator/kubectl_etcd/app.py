@@ -192,7 +192,11 @@ def restore(
     backup: Annotated[str | None, Option("--from", metavar="BACKUP", help="EtcdBackup to restore.")] = None,
     latest: Annotated[
         bool,
-        Option("--latest", help="Restore the newest completed backup that is not a safety snapshot or marked Corrupt."),
+        Option(
+            "--latest",
+            help="Restore the newest completed backup that is not a safety snapshot or marked Corrupt. "
+            "Fail if it may lack the data of earlier backups.",
+        ),
     ] = False,
     file: Annotated[
         Path | None,

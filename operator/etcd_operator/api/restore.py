@@ -79,7 +79,10 @@ class RestoreFrom(ApiModel):
     backup_ref: LocalObjectReference | None = None
     """An EtcdBackup in the same namespace."""
     schedule_ref: LocalObjectReference | None = None
-    """An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts."""
+    """An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts.
+
+    The restore fails if that backup may lack the data of earlier ones, which the schedule lists in status.heldBackups.
+    """
     location: BackupLocation | None = None
     """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
 

@@ -7,6 +7,7 @@ from pydantic import Field
 from etcd_operator.api.base import (
     AGE_COLUMN,
     API_VERSION,
+    ATOMIC,
     BY_TYPE,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
@@ -96,7 +97,8 @@ class EtcdBackupScheduleSpec(ApiModel):
     """
     retention: Retention | None = None
     """When to delete EtcdBackups and their stored data. A backup is deleted only if it exceeds every limit that is set
-    and a newer successful backup exists. If omitted, all backups are retained.
+    and a newer successful backup exists. Nothing is deleted while status.heldBackups is set. If omitted, all backups
+    are retained.
     """
     resources: ResourceRequirements | None = None
     """Compute resources of each container in the pods of new backups.
@@ -111,7 +113,7 @@ class EtcdBackupScheduleSpec(ApiModel):
 
 
 class BackupSummary(ApiModel):
-    """A successful backup."""
+    """A backup of the schedule."""
 
     name: ShortText
     """Name of the EtcdBackup."""
@@ -119,6 +121,10 @@ class BackupSummary(ApiModel):
     """Time when the backup was taken."""
     size: Quantity | None = None
     """Uncompressed size of the snapshot."""
+    keys: int | None = None
+    """Number of keys in the snapshot."""
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
+    """etcd's cluster ID in hexadecimal."""
 
 
 class EtcdBackupScheduleStatus(ApiModel):
@@ -129,9 +135,9 @@ class EtcdBackupScheduleStatus(ApiModel):
     shard: ShardStatus | None = None
     """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
-    """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, or a backup is
-    overdue. Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: a field of the spec must be
-    corrected.
+    """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, a backup is
+    overdue, or retention is paused. Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: a field of
+    the spec must be corrected.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
@@ -141,6 +147,11 @@ class EtcdBackupScheduleStatus(ApiModel):
     """Scheduled time of the next backup."""
     last_backup: BackupSummary | None = None
     """Most recent backup that completed and passed verification."""
+    held_backups: Annotated[tuple[BackupSummary, ...], Truncated(8), Field(json_schema_extra=ATOMIC)] | None = None
+    """Earlier backups whose data lastBackup may lack, because it is from unrelated data or the number of keys fell by
+    more than half. One is listed for each etcd cluster ID. While this is set, no backup expires, and restores by
+    scheduleRef fail.
+    """
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()

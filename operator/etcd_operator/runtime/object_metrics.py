@@ -74,6 +74,11 @@ BACKUP_TOO_OLD = Gauge(
     "1 if the schedule is invalid or its last successful backup is too old, otherwise 0.",
     (*CLUSTER_LABELS, "schedule"),
 )
+RETENTION_PAUSED = Gauge(
+    "backup_retention_paused",
+    "1 if the schedule's latest backup may lack the data of earlier ones, so that none expires, otherwise 0.",
+    BACKUP_TOO_OLD.labels,
+)
 BINDING_CONDITION = Gauge(
     "binding_condition",
     "1 for the current status and reason of each condition of the ApiServerBinding. If the EtcdCluster does not "
@@ -103,6 +108,7 @@ GAUGES = (
     LAST_DEFRAGMENTATION,
     LAST_BACKUP,
     BACKUP_TOO_OLD,
+    RETENTION_PAUSED,
     BINDING_CONDITION,
     MIGRATION_CONDITION,
     MIGRATION_DOWNTIME_START,
@@ -197,6 +203,7 @@ def _schedule_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sam
         is_stopped = up_to_date["reason"] in (ScheduleReason.INVALID_SPEC, INPUT_TOO_LARGE)
         is_too_old = up_to_date["status"] == "False" or is_stopped
         yield Sample(BACKUP_TOO_OLD, labels, is_too_old)
+        yield Sample(RETENTION_PAUSED, labels, bool(status.get("heldBackups")))
 
 
 def _migration_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:

@@ -25,9 +25,9 @@ from kubectl_etcd.model.backups import (
     backup_table,
     choose_decryption,
     choose_encryption,
+    choose_latest,
     default_template,
     generated_name,
-    latest_backup,
     taken_at,
 )
 from kubectl_etcd.model.members import is_hibernated
@@ -115,7 +115,7 @@ def restore_backup(
 ) -> None:
     """Restore the EtcdBackup named `source`, or the latest one if `source` is None."""
     cluster = get_restorable_cluster(kubectl, name)
-    backup = _choose_backup(kubectl, name, source)
+    backup = _choose_backup(kubectl, cluster, source)
     decryption = choose_decryption(backup, identity_secret)
     check_no_unfinished_restore(kubectl, name)
     effects = consequences.of_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
@@ -149,18 +149,14 @@ def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
 
 
-def _choose_backup(kubectl: Kubectl, cluster: str, source: str | None) -> EtcdBackup:
+def _choose_backup(kubectl: Kubectl, cluster: EtcdCluster, source: str | None) -> EtcdBackup:
     if source:
         backup = objects.get(kubectl, EtcdBackup, source)
         if backup.status.phase != "Completed":
             phase = backup.status.phase or "Pending"
             raise CommandError(f"EtcdBackup {source} is {phase}. Only a Completed backup can be restored.")
         return backup
-    if latest := latest_backup(objects.list_for(kubectl, EtcdBackup, cluster)):
-        return latest
-    raise CommandError(
-        f"EtcdCluster {cluster} has no backup for --latest. Use kubectl etcd backups to list all backups."
-    )
+    return choose_latest(cluster, objects.list_for(kubectl, EtcdBackup, cluster.metadata.name))
 
 
 def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None) -> None:

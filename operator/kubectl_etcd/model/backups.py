@@ -6,10 +6,12 @@ from datetime import UTC, datetime
 from rich.table import Table
 
 from etcd_operator.api.backup import EtcdBackup, Verification
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.restore import MAX_RESTORE_NAME_LENGTH, SAFETY_SNAPSHOT_LABEL
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
+from etcd_operator.core.backup.succession import Contents, compare_backups, describe_backups
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.errors import CommandError
@@ -21,19 +23,45 @@ def taken_at(backup: EtcdBackup) -> datetime:
 
 
 def latest_backup(backups: Iterable[EtcdBackup]) -> EtcdBackup | None:
-    """Return the newest backup that is suitable for a restore.
+    """Return the newest backup that is suitable for a restore. To restore it, use `choose_latest` instead."""
+    series = _backup_series(backups)
+    return series[-1] if series else None
 
-    Safety snapshots are excluded. A restore takes such a backup of the old data, which the user chose to replace.
+
+def choose_latest(cluster: EtcdCluster, backups: Iterable[EtcdBackup]) -> EtcdBackup:
+    """Return the backup for --latest. Raises `CommandError` if there is none, or if it may lack earlier data."""
+    name, series = cluster.metadata.name, _backup_series(backups)
+    if not series:
+        raise CommandError(
+            f"EtcdCluster {name} has no backup for --latest. Use kubectl etcd backups to list all backups."
+        )
+    contents = [Contents.of(backup) for backup in series]
+    if held := compare_backups(contents, cluster.status).held:
+        raise CommandError(
+            f"The latest backup of EtcdCluster {name} may lack the data of earlier ones. The candidates, oldest first, "
+            f"are {describe_backups((*held, contents[-1]))}. Choose one with --from."
+        )
+    return series[-1]
+
+
+def _backup_series(backups: Iterable[EtcdBackup]) -> list[EtcdBackup]:
+    """Return the completed backups, oldest first, up to the newest one that is not marked Corrupt.
+
+    Safety snapshots are excluded. A restore takes such a backup of the old data, which the user chose to replace. So is
+    a backup without a quorum if an earlier one has a higher revision, because its member was behind.
     """
-    usable = [
-        backup
-        for backup in backups
-        if backup.status.phase == "Completed"
-        and backup.status.warning != "Corrupt"
-        and backup.metadata.deletion_timestamp is None
-        and SAFETY_SNAPSHOT_LABEL not in backup.metadata.labels
-    ]
-    return max(usable, key=taken_at, default=None)
+    series, max_revisions = list[EtcdBackup](), dict[str | None, int]()
+    for backup in sorted(backups, key=taken_at):
+        metadata, status = backup.metadata, backup.status
+        if status.phase != "Completed" or metadata.deletion_timestamp or SAFETY_SNAPSHOT_LABEL in metadata.labels:
+            continue
+        revision, max_revision = status.revision or 0, max_revisions.get(status.cluster_id, 0)
+        if status.warning != "WithoutQuorum" or revision >= max_revision:
+            series.append(backup)
+        max_revisions[status.cluster_id] = max(revision, max_revision)
+    while series and series[-1].status.warning == "Corrupt":
+        series.pop()
+    return series
 
 
 def default_template(

@@ -11,6 +11,7 @@ from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
+from etcd_operator.core.backup.lineage import cluster_lineage
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.backups import taken_at
 from kubectl_etcd.model.formats import moment
@@ -36,6 +37,8 @@ def of_restore(cluster: EtcdCluster, backup: EtcdBackup, now: datetime, *, safet
     ]
     if backup.spec.cluster_ref.name != cluster.metadata.name:
         lines.append(f"Warning: The backup is from another EtcdCluster, {backup.spec.cluster_ref.name}.")
+    elif status.cluster_id not in cluster_lineage(cluster.status):
+        lines.append("Warning: The backup is from an EtcdCluster with this name, but unrelated to the current data.")
     if status.warning:
         lines.append(_BACKUP_WARNINGS[status.warning])
     return lines

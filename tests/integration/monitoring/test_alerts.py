@@ -135,6 +135,7 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "stuck-migration": (HEALTHY | gauge(gauges.MIGRATION_DOWNTIME_START, "m", values=NEVER), ["EtcdMigrationStuck"]),
     "recent-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily", values=NEVER), []),
     "stale-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily"), ["EtcdBackupStale"]),
+    "retention-paused": (HEALTHY | gauge(gauges.RETENTION_PAUSED, "daily"), ["EtcdBackupRetentionPaused"]),
     "short-lived-certificate": (HEALTHY | certificate(renewal=1800, expiry=3600), []),
     "renewal-due": (HEALTHY | certificate(renewal=-14 * DAY, expiry=16 * DAY), []),
     "renewal-overdue": (HEALTHY | certificate(renewal=-16 * DAY, expiry=14 * DAY), ["EtcdCertificateExpiring"]),

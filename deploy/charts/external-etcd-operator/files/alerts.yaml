@@ -171,6 +171,20 @@ groups:
         EtcdBackupSchedule {{ $labels.schedule }} is invalid or has no recent successful backup.
         Run: kubectl etcd backups {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  - alert: EtcdBackupRetentionPaused
+    expr: |
+      last_over_time((
+        max by (etcd_namespace, etcd_cluster, schedule) (external_etcd_operator_backup_retention_paused) == 1
+      )[2m:30s])
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The latest etcd backup may lack the data of earlier ones.
+      description: >-
+        Most keys were deleted, or the data was replaced. No backup of EtcdBackupSchedule {{ $labels.schedule }} expires.
+        Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
+
   # The threshold is half of the renewal period, so it also suits short-lived certificates.
   # A CA is not rotated while the cluster is hibernated.
   - alert: EtcdCertificateExpiring

@@ -19,8 +19,7 @@ from etcd_operator.controllers.restore.state import (
     summarize_snapshot,
 )
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
-from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restorable import not_found_problem, restore_source_of
+from etcd_operator.core.backup.restorable import choose_scheduled_backup, not_found_problem, restore_source_of
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem
 
@@ -77,11 +76,10 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
         schedule = await kube.get(ETCDBACKUPSCHEDULES, namespace, name)
         if schedule is None:
             return not_found_problem("EtcdBackupSchedule", name)
-        last_backup = EtcdBackupSchedule.model_validate(schedule).status.last_backup
-        if last_backup is None:
-            message = f"Waiting for a successful backup from EtcdBackupSchedule {name}."
-            return Problem(reason=RestoreReason.NO_BACKUP_YET, message=message, transient=True)
-        name = last_backup.name
+        choice = choose_scheduled_backup(EtcdBackupSchedule.model_validate(schedule))
+        if isinstance(choice, Problem):
+            return choice
+        name = choice
     raw = await kube.get(ETCDBACKUPS, namespace, name)
     return restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
 

@@ -19,6 +19,7 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.BOOTSTRAP_FAILED: "Staging",
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
+    RestoreReason.BACKUP_AMBIGUOUS: "Failed",
     RestoreReason.ALREADY_RESTORED: "Skipped",
     RestoreReason.ALREADY_FINISHED: "Skipped",
     RestoreReason.ALREADY_ROLLED_BACK: "Skipped",

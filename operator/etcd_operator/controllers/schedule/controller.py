@@ -130,7 +130,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
 
     async def _find_prunable(self, reader: Reader, observed: Observation, timetable: Timetable) -> list[BackupRecord]:
         """Return the expired and replaced backups that no restore uses."""
-        expired = expired_backups(observed.backups, observed.schedule.spec.retention, timetable)
+        expired = expired_backups(observed.backups, observed.schedule.spec.retention, timetable, observed.succession)
         candidates = [record for record in (*observed.replaced_backups, *expired) if not record.terminating]
         if not candidates:
             return []

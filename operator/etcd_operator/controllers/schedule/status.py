@@ -11,7 +11,9 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.succession import describe_backups
 from etcd_operator.core.kube.conditions import ConditionState, conditions
+from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.timetable import Timetable
 
@@ -47,6 +49,7 @@ def build_status(observed: Observation, timetable: Timetable, run_problem: Probl
         last_schedule_time=observed.last_schedule_time,
         next_schedule_time=next_run_time(observed, timetable),
         last_backup=_backup_summary(last) if last else None,
+        held_backups=_held_summaries(observed) or None,
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )
@@ -121,6 +124,8 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
     if finished and not (last := finished[-1]).good:
         message = f"EtcdBackup {last.name} was not successful. {last.message}"
         return Problem(reason=ScheduleReason.BACKUP_FAILED, message=message)
+    if observed.succession.held:
+        return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=_describe_pause(observed))
     if observed.good_backups and (last := observed.good_backups[-1]).untested:
         message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
         return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
@@ -130,9 +135,26 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
     return None
 
 
+def _describe_pause(observed: Observation) -> str:
+    last, namespace = observed.good_backups[-1], observed.schedule.metadata.namespace
+    return (
+        f"Retention is paused, and restores by scheduleRef fail, because {describe_backups([last.contents])} may lack "
+        f"the data of {describe_backups(observed.succession.held)}. If data was lost, restore a backup by name. "
+        "To let the earlier backups expire, run: "
+        f"kubectl annotate -n {namespace} etcdbackup {last.name} {ACCEPT_DATA}={last.cluster_id}"
+    )
+
+
+def _held_summaries(observed: Observation) -> tuple[BackupSummary, ...]:
+    names = {backup.name for backup in observed.succession.held}
+    return tuple(_backup_summary(backup) for backup in observed.backups if backup.name in names)
+
+
 def _backup_summary(backup: BackupRecord) -> BackupSummary:
     size = Quantity.from_bytes(backup.snapshot_bytes) if backup.snapshot_bytes else None
-    return BackupSummary(name=backup.name, time=backup.created_at, size=size)
+    return BackupSummary(
+        name=backup.name, time=backup.created_at, size=size, keys=backup.keys, cluster_id=backup.cluster_id or None
+    )
 
 
 def _conditions(observed: Observation, *states: ConditionState) -> tuple[Condition, ...]:

@@ -57,6 +57,7 @@ class RestoreReason(StrEnum):
     CLUSTER_ALREADY_EXISTS = "ClusterAlreadyExists"
     SCHEDULE_NOT_FOUND = "ScheduleNotFound"
     NO_BACKUP_YET = "NoBackupYet"
+    BACKUP_AMBIGUOUS = "BackupAmbiguous"
     BACKUP_NOT_FOUND = "BackupNotFound"
     BACKUP_IN_PROGRESS = "BackupInProgress"
     BACKUP_FAILED = "BackupFailed"
@@ -101,3 +102,4 @@ class ScheduleReason(StrEnum):
     BACKUP_NOT_CREATED = "BackupNotCreated"
     DELETION_BLOCKED = "DeletionBlocked"
     RESTORE_NOT_TESTED = "RestoreNotTested"
+    RETENTION_PAUSED = "RetentionPaused"

@@ -11,7 +11,9 @@ from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
+from etcd_operator.core.backup.succession import Contents, describe_backups
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.problem import Problem, sentences
@@ -39,6 +41,25 @@ def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:
         snapshot_bytes=status.snapshot_bytes,
         recipients=backup.spec.recipients or None,
     )
+
+
+def choose_scheduled_backup(schedule: EtcdBackupSchedule) -> str | Problem:
+    """Return the name of the EtcdBackup that a restore by `scheduleRef` uses, or the reason why there is none."""
+    name, status = schedule.metadata.name, schedule.status
+    if status.last_backup is None:
+        message = f"Waiting for a successful backup from EtcdBackupSchedule {name}."
+        return Problem(reason=RestoreReason.NO_BACKUP_YET, message=message, transient=True)
+    if not status.held_backups:
+        return status.last_backup.name
+    candidates = describe_backups(
+        Contents(name=backup.name, cluster_id=backup.cluster_id or "", keys=backup.keys)
+        for backup in (*status.held_backups, status.last_backup)
+    )
+    message = (
+        f"No data was restored, because the latest backup of EtcdBackupSchedule {name} may lack the data of earlier "
+        f"ones. The candidates, oldest first, are {candidates}. Create another EtcdRestore with from.backupRef."
+    )
+    return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
 
 
 def not_found_problem(kind: str, name: str) -> Problem:

@@ -11,7 +11,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import KubeObject
 
 MAX_ANNOTATION_WARNINGS = 10
-#: The annotations that users set, and the kind on which each has an effect.
+#: The annotations that users set, and the kinds on which each has an effect.
 USER_ANNOTATIONS = {
     n.RESTART: "EtcdCluster",
     n.DEFRAGMENT: "EtcdCluster",
@@ -19,7 +19,7 @@ USER_ANNOTATIONS = {
     n.ROTATE_PEER: "EtcdCluster",
     n.FORCE_CA_ROTATION: "EtcdCluster",
     n.SKIP_ADMISSION_CHECK: "EtcdCluster",
-    n.ACCEPT_DATA: "EtcdCluster",
+    n.ACCEPT_DATA: "EtcdCluster or EtcdBackup",
     n.APPROVE_ROLLOUT: "EtcdCluster",
     n.SKIP_ROLLOUT: "EtcdCluster",
     n.ROLLOUT_ORDER: "EtcdCluster",
@@ -63,7 +63,7 @@ def _advice(kind: str, key: str, value: str) -> str | None:
         return None
     if key not in USER_ANNOTATIONS:
         return _unknown_key_advice(key)
-    if USER_ANNOTATIONS[key] != kind:
+    if kind not in USER_ANNOTATIONS[key].split(" or "):
         return f"Set it on the {USER_ANNOTATIONS[key]}."
     if key == n.SKIP_ADMISSION_CHECK and value not in ("true", "false"):
         return 'Its value must be "true" or "false".'

@@ -55,6 +55,7 @@ KUBECTL_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 #: On an EtcdCluster: the restore request (`api.cluster.restore`).
 RESTORE = f"{GROUP}/restore"
 #: On an EtcdCluster: the etcd cluster ID whose data the user accepts although it differs from the requested backup.
+#: On an EtcdBackup: its etcd cluster ID, with which the user confirms that it supersedes the earlier backups.
 ACCEPT_DATA = f"{GROUP}/accept-data"
 #: On helper pods: the kind of work, and an identifier of the specific task. See `core.helper.pod.Purpose`.
 PURPOSE_LABEL = f"{GROUP}/purpose"

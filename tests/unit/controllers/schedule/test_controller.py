@@ -291,9 +291,8 @@ def test_invalid_schedule_is_reported_and_creates_no_backup(world: World, spec: 
 
 
 def test_corrupt_backup_counts_as_failed(world: World) -> None:
-    complete = {"type": "Complete", "status": "True", "message": "", "lastTransitionTime": "2026-11-21T09:00:00Z"}
     world.reconcile(NOW)
-    world.finish(message="The data may be corrupt.", conditions=[complete | {"reason": "SourceCorrupt"}])
+    world.finish(message="The data may be corrupt.", warning="Corrupt")
     world.reconcile()
     assert "lastBackup" not in world.named("EtcdBackupSchedule", "a")["status"]
     assert world.get_condition("Degraded")["message"].endswith("was not successful. The data may be corrupt.")
@@ -304,9 +303,7 @@ def test_backup_from_lagging_member_is_not_last_backup(world: World) -> None:
     world.reconcile(NOW)
     world.finish(revision=900)
     world.reconcile(NOW + HALF_AN_HOUR)
-    condition = {"type": "Complete", "status": "True", "reason": "SavedWithoutQuorum", "message": "m"}
-    condition["lastTransitionTime"] = "2026-11-21T09:31:00Z"
-    world.finish(revision=20, conditions=[condition])
+    world.finish(revision=20, warning="WithoutQuorum")
     world.reconcile()
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0900"
     world.change("EtcdBackup", "a-20261121-0930", {"status": {"revision": 901}})
@@ -361,15 +358,8 @@ def test_untested_backup_is_reported_and_expires_no_others(world: World) -> None
     world.put(manifest(verify="Restore", retention={"keepLast": 1}))
     world.reconcile(NOW)
     world.finish()
-    cause = {
-        "type": "Complete",
-        "status": "True",
-        "reason": "RestoreNotTested",
-        "message": "disk full",
-        "lastTransitionTime": world.now,
-    }
     world.reconcile(NOW + HALF_AN_HOUR)
-    world.finish(message="disk full", conditions=[cause])
+    world.finish(message="disk full", warning="RestoreNotTested")
     for _ in range(3):
         world.reconcile()
     assert world.backups() == ["1121-0900", "1121-0930"]

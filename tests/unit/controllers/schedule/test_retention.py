@@ -10,6 +10,7 @@ from etcd_operator.api.schedule import Retention
 from etcd_operator.controllers.schedule.plan.backups import sort_backups
 from etcd_operator.controllers.schedule.plan.retention import expired_backups as expired_by
 from etcd_operator.controllers.schedule.state.observation import BackupRecord
+from etcd_operator.core.backup.succession import Succession
 from etcd_operator.core.timetable import Timetable
 from support.schedules import NOW, backup_series, make_backup
 
@@ -22,7 +23,7 @@ HALF_HOURS = Timetable("*/30 * * * *", "UTC")
 
 
 def expired(backups: tuple[BackupRecord, ...], retention: Retention | None) -> tuple[BackupRecord, ...]:
-    return expired_by(backups, retention, HALF_HOURS)
+    return expired_by(backups, retention, HALF_HOURS, Succession())
 
 
 def names(backups: tuple[BackupRecord, ...]) -> list[str]:
@@ -61,12 +62,12 @@ def test_running_backup_never_expires() -> None:
     ].name.endswith("0631")
 
 
-def test_last_backup_of_previous_cluster_is_retained() -> None:
-    former, empty = (
-        backup_series(4, last=NOW - timedelta(days=9), cluster_id="lost"),
-        backup_series(6, cluster_id="empty"),
+def test_last_backup_before_a_restore_is_retained() -> None:
+    former, restored = (
+        backup_series(4, last=NOW - timedelta(days=9), cluster_id="former"),
+        backup_series(6, cluster_id="restored"),
     )
-    gone = expired((*former, *empty), LAST_3)
+    gone = expired((*former, *restored), LAST_3)
     assert former[-1] not in gone
     assert set(former[:-1]) < set(gone)
 

@@ -407,8 +407,8 @@ spec:
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 retention:
                   description: When to delete EtcdBackups and their stored data. A backup is deleted only if it
-                    exceeds every limit that is set and a newer successful backup exists. If omitted, all backups
-                    are retained.
+                    exceeds every limit that is set and a newer successful backup exists. Nothing is deleted while
+                    status.heldBackups is set. If omitted, all backups are retained.
                   type: object
                   x-kubernetes-validations:
                     - message: must specify keepLast, maxAge or both. To retain all backups, omit retention
@@ -543,8 +543,8 @@ spec:
                         - Revoked
                 phase:
                   description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has
-                    a problem, or a backup is overdue. Suspended: spec.suspend is true, or the cluster is hibernated.
-                    Invalid: a field of the spec must be corrected.'
+                    a problem, a backup is overdue, or retention is paused. Suspended: spec.suspend is true, or
+                    the cluster is hibernated. Invalid: a field of the spec must be corrected.'
                   type: string
                   enum:
                     - Active
@@ -588,6 +588,50 @@ spec:
                       anyOf:
                         - type: integer
                         - type: string
+                    keys:
+                      description: Number of keys in the snapshot.
+                      type: integer
+                    clusterID:
+                      description: etcd's cluster ID in hexadecimal.
+                      type: string
+                      maxLength: 512
+                heldBackups:
+                  description: Earlier backups whose data lastBackup may lack, because it is from unrelated data
+                    or the number of keys fell by more than half. One is listed for each etcd cluster ID. While
+                    this is set, no backup expires, and restores by scheduleRef fail.
+                  type: array
+                  maxItems: 8
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: A backup of the schedule.
+                    type: object
+                    required:
+                      - name
+                      - time
+                    properties:
+                      name:
+                        description: Name of the EtcdBackup.
+                        type: string
+                        maxLength: 512
+                      time:
+                        description: Time when the backup was taken.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      size:
+                        description: Uncompressed size of the snapshot.
+                        maxLength: 32
+                        x-kubernetes-int-or-string: true
+                        anyOf:
+                          - type: integer
+                          - type: string
+                      keys:
+                        description: Number of keys in the snapshot.
+                        type: integer
+                      clusterID:
+                        description: etcd's cluster ID in hexadecimal.
+                        type: string
+                        maxLength: 512
                 sizeTrend:
                   description: Recent change in snapshot size, such as +12% in 7d.
                   type: string

@@ -5,7 +5,7 @@ causes a name conflict, so the operator needs no other record to prevent duplica
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection
 from datetime import UTC, datetime
 
 from etcd_operator.api.backup import EtcdBackup
@@ -14,6 +14,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord
 from etcd_operator.core.backup.identity import is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
+from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.kube.names import GROUP, REPLACES_ANNOTATION, Manifest
 
 _TIME_FORMAT = "%Y%m%d-%H%M"
@@ -73,13 +74,16 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         pending=status.phase == "Pending",
         stalled=bool(reasons & {BackupReason.POD_REJECTED, BackupReason.POD_PENDING}),
         deletion_blocked=BackupReason.DELETION_BLOCKED in reasons,
-        good=is_verified and BackupReason.SOURCE_CORRUPT not in reasons,
-        confirmed=not reasons & {BackupReason.SAVED_WITHOUT_QUORUM, BackupReason.RESTORE_NOT_TESTED},
-        untested=BackupReason.RESTORE_NOT_TESTED in reasons,
+        completed=status.phase == "Completed",
+        good=is_verified and status.warning != "Corrupt",
+        confirmed=status.warning not in ("WithoutQuorum", "RestoreNotTested"),
+        untested=status.warning == "RestoreNotTested",
         terminating=metadata.deletion_timestamp is not None,
         cluster_id=status.cluster_id or "",
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
+        keys=status.keys,
+        accepted=Contents.of(etcd_backup).is_accepted,
         replaces=frozenset(filter(None, replaces)),
         deletion_policy=etcd_backup.spec.deletion_policy,
         finalizers=metadata.finalizers,
@@ -87,15 +91,20 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
     )
 
 
-def sort_backups(backups: Iterable[BackupRecord], at: datetime) -> tuple[BackupRecord, ...]:
+def sort_backups(backups: Collection[BackupRecord], at: datetime) -> tuple[BackupRecord, ...]:
     """Sort the backups, oldest first. `at` is the current time.
 
     A creation time in the future comes from a wrong clock. Such a backup sorts first, because it would otherwise count
-    as the newest until that time.
+    as the newest until that time. If its revision shows that it is newer, it is the operator's clock that is wrong.
     """
-    return tuple(
-        sorted(backups, key=lambda record: (record.created_at <= at + MAX_CLOCK_SKEW, record.created_at, record.name))
-    )
+    horizon = at + MAX_CLOCK_SKEW
+    past_revision = max((record.revision for record in backups if record.created_at <= horizon), default=0)
+
+    def position(record: BackupRecord) -> tuple[bool, datetime, str]:
+        has_plausible_time = record.created_at <= horizon or record.revision > past_revision
+        return has_plausible_time, record.created_at, record.name
+
+    return tuple(sorted(backups, key=position))
 
 
 def _parse_scheduled_time(name: str) -> datetime | None:

@@ -11,21 +11,21 @@ from datetime import timedelta
 
 from etcd_operator.api.schedule import Retention
 from etcd_operator.controllers.schedule.state.observation import BackupRecord
+from etcd_operator.core.backup.succession import Succession
 from etcd_operator.core.timetable import Timetable
 
 
 def expired_backups(
-    backups: tuple[BackupRecord, ...], retention: Retention | None, timetable: Timetable
+    backups: tuple[BackupRecord, ...], retention: Retention | None, timetable: Timetable, succession: Succession
 ) -> tuple[BackupRecord, ...]:
     """Return the backups to delete. Both the input and the result are sorted oldest first.
 
     For each etcd cluster ID, the last good backup and the one with the highest revision are always kept. They differ if
-    a clock was wrong or etcd lost writes. Grouping by cluster ID protects against an EtcdCluster that was deleted by
-    mistake and recreated: its empty backups would otherwise displace all useful ones.
+    a clock was wrong or etcd lost writes. Grouping by cluster ID keeps the writes that a restore has discarded.
 
     A backup taken without a quorum causes no other backup to expire, because its member may have been days behind.
     """
-    if retention is None:
+    if retention is None or succession.held:
         return ()
     good = [record for record in backups if record.good and not record.terminating]
     confirmed = [record for record in good if record.confirmed]
@@ -38,9 +38,10 @@ def expired_backups(
     # Keep a recreated EtcdBackup whose stored data could not be found or verified. That data may still be the last good
     # backup of an earlier etcd cluster.
     protected_names |= {backup.name for backup in backups if backup.recreated and not backup.good}
+    protected_names |= succession.references
     return tuple(
         record
-        for record, newer_count, age in reversed(list(_with_ages(backups, timetable)))
+        for record, newer_count, age in reversed(list(_with_ages(backups, timetable, succession.deficient)))
         if newer_count
         and not record.running
         and record.name not in protected_names
@@ -49,9 +50,9 @@ def expired_backups(
 
 
 def _with_ages(
-    backups: tuple[BackupRecord, ...], timetable: Timetable
+    backups: tuple[BackupRecord, ...], timetable: Timetable, deficient: frozenset[str]
 ) -> Iterator[tuple[BackupRecord, int, timedelta]]:
-    """Yield (backup, number of newer good backups, age), newest first.
+    """Yield (backup, number of newer good backups, age), newest first. Those named in `deficient` do not count as good.
 
     The age is measured back from the newest good backup. A gap between backups counts for at most the longest scheduled
     interval encountered so far, so that an outage does not make the backups before it expire.
@@ -66,7 +67,7 @@ def _with_ages(
                 max_interval = max(max_interval, timetable.interval(record.scheduled_at))
             age += min(gap, max_interval)
         yield record, newer_count, age
-        if record.good and record.confirmed and not record.terminating:
+        if record.good and record.confirmed and not record.terminating and record.name not in deficient:
             newer_count, successor_age, successor = newer_count + 1, age, record
 
 

@@ -7,6 +7,7 @@ from zlib import crc32
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
 from etcd_operator.core.kube.names import Manifest
 
 #: How far the API server's clock can be ahead of the operator's.
@@ -20,6 +21,7 @@ class BackupRecord:
     Attributes:
         created_at: Creation time according to the API server.
         running: The backup has not finished. It may not have started.
+        completed: The backup can be restored, although it may be unverified or corrupt.
         good: The backup is complete and verified, and etcd reported no corruption.
         pending: The backup cannot start.
         stalled: A pod of the backup is rejected or cannot start. An earlier attempt may have stored data.
@@ -28,6 +30,8 @@ class BackupRecord:
         untested: The requested test restore did not run.
         revision: The etcd revision of the snapshot, or 0 until it is stored.
         snapshot_bytes: Uncompressed size.
+        keys: Number of keys, or None until the backup is stored.
+        accepted: The user confirmed that this backup supersedes the earlier ones.
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
     """
@@ -39,6 +43,7 @@ class BackupRecord:
     created_at: datetime
     running: bool
     good: bool
+    completed: bool = False
     pending: bool = False
     stalled: bool = False
     deletion_blocked: bool = False
@@ -48,12 +53,18 @@ class BackupRecord:
     cluster_id: str = ""
     revision: int = 0
     snapshot_bytes: int = 0
+    keys: int | None = None
+    accepted: bool = False
     replaces: frozenset[str] = frozenset()
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
     message: str = ""
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
+
+    @property
+    def contents(self) -> Contents:
+        return Contents(name=self.name, cluster_id=self.cluster_id, keys=self.keys, is_accepted=self.accepted)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -105,7 +116,7 @@ class Observation:
 
     @property
     def last_good(self) -> BackupRecord | None:
-        """The backup that a restore by `scheduleRef` uses.
+        """The backup that a restore by `scheduleRef` uses, unless `succession` holds an earlier one.
 
         None if there is no good backup, or while a newer, recreated EtcdBackup is still looking for its stored data.
         """
@@ -114,6 +125,24 @@ class Observation:
         last = self.good_backups[-1]
         newer = self.backups[self.backups.index(last) + 1 :]
         return None if any(backup.recreated and backup.running and not backup.terminating for backup in newer) else last
+
+    @property
+    def succession(self) -> Succession:
+        """How the last good backup compares with the earlier ones that may have data.
+
+        Those include the last recreated EtcdBackup, even if its lookup has not succeeded. After the loss of a
+        Kubernetes cluster, it may be the only trace of the real data.
+        """
+        good = self.good_backups
+        if not good:
+            return Succession()
+        backups = [backup for backup in self.backups[: self.backups.index(good[-1]) + 1] if not backup.terminating]
+        names = {backup.name for backup in good}
+        names |= {backup.name for backup in backups if backup.completed and not backup.good}
+        recreated = [backup for backup in backups if backup.recreated]
+        if recreated and not recreated[-1].completed:
+            names.add(recreated[-1].name)
+        return compare_backups([backup.contents for backup in backups if backup.name in names], self.cluster)
 
     @property
     def running_backups(self) -> tuple[BackupRecord, ...]:

@@ -1,0 +1,133 @@
+"""Decides whether the latest backup of an EtcdCluster can stand in for the earlier ones.
+
+It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or if most
+keys were deleted in between. The earlier backups are then *held*: retention pauses, and no restore picks a backup by
+default. The user ends this by accepting a later backup, which the comparison then starts from.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.restore_history import former_cluster_ids, source_cluster_ids
+from etcd_operator.core.kube.names import ACCEPT_DATA
+
+#: The key count has collapsed if it falls below this fraction of an earlier one.
+COLLAPSE_FRACTION = 0.5
+#: A key count above this fraction of an earlier one is ordinary turnover.
+TURNOVER_FRACTION = 0.9
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Contents:
+    """What is known about the data in one backup. `cluster_id` is "" and `keys` is None if they are unknown."""
+
+    name: str
+    cluster_id: str = ""
+    keys: int | None = None
+    #: The user confirmed that this backup supersedes the earlier ones.
+    is_accepted: bool = False
+
+    @classmethod
+    def of(cls, backup: EtcdBackup) -> Self:
+        cluster_id = backup.status.cluster_id or ""
+        is_accepted = bool(cluster_id) and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id
+        return cls(name=backup.metadata.name, cluster_id=cluster_id, keys=backup.status.keys, is_accepted=is_accepted)
+
+    def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
+        """Return whether this backup is known to have less than `fraction` of the other's keys."""
+        return self.keys is not None and other.keys is not None and self.keys < fraction * other.keys
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Succession:
+    """The result of comparing a series of backups."""
+
+    #: The best of the held backups for each etcd cluster ID, oldest first. Empty if no backup is held.
+    held: tuple[Contents, ...] = ()
+    #: Names of backups that lack data which the latest one has again. They must not cause others to expire.
+    deficient: frozenset[str] = frozenset()
+    #: Names of backups that later comparisons depend on. They must not expire.
+    references: frozenset[str] = frozenset()
+
+
+def compare_backups(backups: Sequence[Contents], cluster: EtcdClusterStatus) -> Succession:
+    """Compare backups, which are sorted oldest first, with the last one. `cluster` is empty if it does not exist."""
+    if not backups:
+        return Succession()
+    start = max((index for index, backup in enumerate(backups) if backup.is_accepted), default=0)
+    series, latest = backups[start:], backups[-1]
+    related_ids = _related_cluster_ids(latest, cluster)
+    # A restore undoes a collapse, so the backups of the cluster that it came from no longer show one.
+    continuous_ids = (related_ids - source_cluster_ids(cluster.restore_history or ())) | {latest.cluster_id}
+    references = {series[0].name} if series[0].is_accepted else set()
+    # Without the largest backup, a collapse in several steps would expire its own evidence.
+    largest = max(reversed(series), key=_key_count)
+    if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
+        references.add(largest.name)
+    return Succession(
+        held=_best_by_cluster_id(_find_held(series, related_ids, continuous_ids)),
+        deficient=_find_deficient(series, related_ids),
+        references=frozenset(references),
+    )
+
+
+def describe_backups(backups: Iterable[Contents]) -> str:
+    """List backups with the facts that a user needs to choose one."""
+    return ", ".join(
+        f"{backup.name} (contents unknown)"
+        if backup.keys is None
+        else f"{backup.name} ({backup.keys} keys, cluster ID {backup.cluster_id})"
+        for backup in backups
+    )
+
+
+def _related_cluster_ids(latest: Contents, cluster: EtcdClusterStatus) -> frozenset[str]:
+    """Return the IDs of the etcd clusters whose data is known to live on in the latest backup."""
+    history = cluster.restore_history or ()
+    former_ids, source_ids = former_cluster_ids(history), source_cluster_ids(history)
+    ancestors = cluster_lineage(cluster)
+    if source_ids - former_ids:
+        # A backup of another cluster was restored. The history has no order, so any former ID may predate that.
+        ancestors -= former_ids - source_ids
+    return ancestors if latest.cluster_id in ancestors else frozenset({latest.cluster_id})
+
+
+def _find_held(
+    series: Sequence[Contents], related_ids: frozenset[str], continuous_ids: frozenset[str]
+) -> list[Contents]:
+    """Return the backups whose data the last one may lack, oldest first.
+
+    A key count that rises again does not end a collapse, because the new keys are not the lost ones.
+    """
+    held, smallest_later = [], series[-1]
+    for backup in reversed(series):
+        is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
+        if is_unrelated or smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION):
+            held.append(backup)
+        if backup.cluster_id in continuous_ids:
+            smallest_later = min(smallest_later, backup, key=_key_count)
+    return held[::-1]
+
+
+def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> frozenset[str]:
+    names, largest_earlier = set(), series[0]
+    for backup in series:
+        if backup.cluster_id not in related_ids or backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION):
+            names.add(backup.name)
+        largest_earlier = max(largest_earlier, backup, key=_key_count)
+    return frozenset(names)
+
+
+def _best_by_cluster_id(backups: Sequence[Contents]) -> tuple[Contents, ...]:
+    """Return, for each etcd cluster ID, the last backup that has about as many keys as the largest one."""
+    largest = {backup.cluster_id: backup for backup in sorted(backups, key=_key_count)}
+    complete = [item for item in backups if not item.has_fewer_keys(largest[item.cluster_id], TURNOVER_FRACTION)]
+    return tuple({backup.cluster_id: backup for backup in complete}.values())
+
+
+def _key_count(backup: Contents) -> int:
+    return backup.keys or 0

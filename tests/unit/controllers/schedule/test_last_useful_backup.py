@@ -1,0 +1,261 @@
+"""Retention never trades data for backups that lack it, and nothing restores such a backup by default."""
+
+import asyncio
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, Manifest
+from etcd_operator.runtime.controller import Key
+from support.fakes.context import make_context
+from support.restores import manifest as restore
+from support.schedules import NOW, manifest
+from unit.controllers.schedule.test_controller import HALF_AN_HOUR, World, import_backup
+
+RETENTIONS = [{"keepLast": 1}, {"maxAge": "1m"}, {"keepLast": 1, "maxAge": "1m"}]
+
+
+class Scheduled(World):
+    """A schedule whose cluster has the etcd cluster ID `e1`."""
+
+    def __init__(self, **retention: Any) -> None:
+        super().__init__()
+        self.runs = 0
+        self.put(manifest(retention=retention or {"keepLast": 1}))
+        self.switch_data("e1")
+
+    def switch_data(self, cluster_id: str, *history: str) -> None:
+        self.cluster_id = cluster_id
+        bootstrap = {"clusterID": cluster_id, "id": "i"}
+        status = {"clusterID": cluster_id, "bootstrap": bootstrap, "restoreHistory": list(history)}
+        head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "a"}}
+        self.put({**head, "spec": {}, "status": status})
+
+    def run(self, *key_counts: int, **status: Any) -> None:
+        """Complete one scheduled run for each key count."""
+        for keys in key_counts:
+            self.reconcile(NOW + self.runs * HALF_AN_HOUR)
+            self.runs += 1
+            self.finish(**{"clusterID": self.cluster_id, "keys": keys, "revision": self.runs, **status})
+            self.reconcile()
+
+    def retained(self) -> list[Manifest]:
+        backups = [item for (kind, _, _), item in sorted(self.objects.items()) if kind == "EtcdBackup"]
+        return [backup for backup in backups if not backup["metadata"].get("deletionTimestamp")]
+
+    def retained_keys(self) -> list[int | None]:
+        return [backup["status"].get("keys") for backup in self.retained()]
+
+    def accept(self, backup: Manifest, value: str = "") -> None:
+        annotations = {ACCEPT_DATA: value or backup["status"]["clusterID"]}
+        self.change("EtcdBackup", backup["metadata"]["name"], {"metadata": {"annotations": annotations}})
+        self.reconcile()
+
+    def is_paused(self) -> bool:
+        labels = {"etcd_namespace": "ns", "etcd_cluster": "a", "schedule": "a"}
+        gauge = self.metrics.registry.get_sample_value("external_etcd_operator_backup_retention_paused", labels)
+        is_reported: bool = self.get_condition("Degraded")["reason"] == "RetentionPaused"
+        assert gauge == is_reported
+        return is_reported
+
+    def restore_status(self) -> Manifest:
+        """Reconcile an EtcdRestore with `scheduleRef`, and return its status."""
+        if ("EtcdRestore", "ns", "back") not in self.objects:
+            self.put(restore(safetySnapshot=False, **{"from": {"scheduleRef": {"name": "a"}}}))
+        controller = EtcdRestoreController(make_context(self))
+        for _ in range(4):
+            asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", "back"), changed=True))
+        status: Manifest = self.named("EtcdRestore", "back")["status"]
+        return status
+
+
+@pytest.mark.parametrize("retention", RETENTIONS, ids=str)
+@pytest.mark.parametrize(
+    "key_counts",
+    [[900, 0, 0, 0, 0], [1, 0], [900, 250, 260, 270], [900, 0, 500, 1000, 1000]],
+    ids=["emptied", "only key deleted", "default objects", "filled with other keys"],
+)
+def test_collapse_pauses_retention(retention: Manifest, key_counts: list[int]) -> None:
+    world = Scheduled(**retention)
+    world.run(*key_counts)
+    assert world.retained_keys() == key_counts
+    assert world.is_paused()
+    assert [event.split(":")[0] for event in world.events] == ["RetentionPaused"]
+
+
+@pytest.mark.parametrize("retention", RETENTIONS, ids=str)
+def test_collapse_in_steps_keeps_the_largest_backup(retention: Manifest) -> None:
+    world = Scheduled(**retention)
+    world.run(900, 750, 600, 480)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 480], False)
+    world.run(390, 310)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 480, 390, 310], True)
+
+
+@pytest.mark.parametrize("key_counts", [[900, 950, 910, 890], [0, 0, 1, 50, 900], [900, 600, 890]])
+def test_ordinary_changes_do_not_affect_retention(key_counts: list[int]) -> None:
+    world = Scheduled()
+    world.run(*key_counts)
+    assert (world.retained_keys(), world.is_paused()) == (key_counts[-1:], False)
+
+
+@pytest.mark.parametrize("keys", [0, 5000])
+@pytest.mark.parametrize("history", [(), ("e1/replaced", "f0/source")], ids=["recreated", "foreign backup restored"])
+def test_backups_of_unrelated_data_expire_nothing(history: tuple[str, ...], keys: int) -> None:
+    world = Scheduled(keepLast=2)
+    world.run(900, 901)
+    world.switch_data("e2", *history)
+    world.run(keys, keys, keys)
+    assert world.retained_keys() == [900, 901, keys, keys, keys]
+    assert world.is_paused()
+
+
+@pytest.mark.parametrize(
+    "history",
+    [("e1/replaced",), ("e1/replaced", "e1/source"), ("e1/source",)],
+    ids=["quorum recovery", "restore", "recreated from a backup"],
+)
+def test_retention_continues_with_the_same_data(history: tuple[str, ...]) -> None:
+    world = Scheduled(keepLast=2)
+    world.run(900, 901)
+    world.switch_data("e2", *history)
+    world.run(902, 903, 904)
+    assert (world.retained_keys(), world.is_paused()) == ([901, 903, 904], False)
+
+
+def test_backups_from_before_a_migration_into_an_empty_cluster_pause_nothing() -> None:
+    world = Scheduled()
+    world.run(0)
+    world.switch_data("e2", "e1/replaced", "f0/source")
+    world.run(900)
+    assert not world.is_paused()
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_restore_resumes_retention_and_empty_backups_still_expire_nothing(is_recreated: bool) -> None:
+    world = Scheduled(keepLast=2)
+    world.run(900, 901)
+    if is_recreated:
+        world.switch_data("e2")
+    world.run(0, 0, 0)
+    world.switch_data("e3", f"{world.cluster_id}/replaced", "e1/source")
+    world.run(902)
+    assert (world.retained_keys(), world.is_paused()) == ([901, 0, 0, 0, 902], False)
+
+
+def test_quorum_recovery_does_not_end_a_pause() -> None:
+    world = Scheduled()
+    world.run(900, 0, 900)
+    world.switch_data("e2", "e1/replaced")
+    world.run(900)
+    assert world.is_paused()
+
+
+def test_accepting_a_backup_resumes_retention_until_the_next_collapse() -> None:
+    world = Scheduled()
+    world.run(900, 100, 101)
+    command = f"kubectl annotate -n ns etcdbackup a-20261121-1000 {ACCEPT_DATA}=e1"
+    assert command in world.get_condition("Degraded")["message"]
+    world.accept(world.retained()[-1])
+    assert (world.retained_keys(), world.is_paused()) == ([101], False)
+    world.run(102, 0)
+    assert (world.retained_keys(), world.is_paused()) == ([101, 102, 0], True)
+
+
+def test_acceptance_outlasts_the_last_backup_of_the_earlier_data() -> None:
+    world = Scheduled()
+    world.run(900)
+    world.switch_data("e2")
+    world.run(10)
+    world.accept(world.retained()[-1])
+    world.run(11, 12, 13)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 10, 13], False)
+
+
+@pytest.mark.parametrize(("index", "value"), [(0, "e1"), (1, "true")], ids=["earlier backup", "wrong value"])
+def test_mistaken_acceptance_has_no_effect(index: int, value: str) -> None:
+    world = Scheduled()
+    world.run(900, 0)
+    world.accept(world.retained()[index], value)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 0], True)
+
+
+def test_pause_survives_a_recreated_schedule_with_another_store() -> None:
+    world = Scheduled()
+    world.run(900, 0)
+    del world.objects["EtcdBackupSchedule", "ns", "a"]
+    world.reconcile()
+    world.put(manifest(retention={"keepLast": 1}, store={"volume": {"claimName": "other"}}))
+    world.run(0)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 0, 0], True)
+
+
+@pytest.mark.parametrize("status", [{"verified": "None"}, {"warning": "Corrupt"}], ids=str)
+def test_doubtful_backup_with_data_is_not_traded_for_an_empty_one(status: Manifest) -> None:
+    world = Scheduled()
+    world.run(900, **status)
+    world.run(0, 0)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 0, 0], True)
+
+
+def test_backup_from_a_lagging_member_is_not_a_collapse() -> None:
+    world = Scheduled()
+    world.run(100, 900)
+    world.run(100, revision=1, warning="WithoutQuorum")
+    world.run(901)
+    assert (world.retained_keys(), world.is_paused()) == ([901], False)
+
+
+@pytest.mark.parametrize("state", ["Running", "Failed"])
+def test_recreated_backup_with_unknown_contents_is_not_passed_over(state: str) -> None:
+    world = Scheduled()
+    import_backup(world, 12, state)
+    world.run(0)
+    assert world.restore_status()["phase"] == "Failed"
+
+
+def test_run_that_finds_its_name_in_the_store_does_not_count_as_recent() -> None:
+    world = Scheduled()
+    world.reconcile(NOW)
+    annotations = {BACKUP_ID: "ns/a-20261121-0900/original"}
+    world.change("EtcdBackup", "a-20261121-0900", {"metadata": {"annotations": annotations}})
+    world.finish(startedAt="2026-11-01T00:00:00Z")
+    world.reconcile()
+    assert world.get_condition("UpToDate")["status"] == "False"
+
+
+@pytest.mark.parametrize(("keys", "retained"), [(0, [901, 902, 0]), (903, [902, 903])])
+def test_operator_clock_that_is_behind_does_not_reorder_backups(keys: int, retained: list[int]) -> None:
+    world = Scheduled(keepLast=2)
+    world.run(900, 901, 902)
+    world.reconcile(NOW + 3 * HALF_AN_HOUR)
+    world.finish(keys=keys, revision=4)
+    world.reconcile(NOW + HALF_AN_HOUR + timedelta(minutes=1))
+    assert world.retained_keys() == retained
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-1030"
+
+
+@pytest.mark.parametrize("cluster_id", ["e1", "e2"], ids=["emptied", "recreated"])
+def test_ambiguous_restore_lists_the_candidates_and_never_runs(cluster_id: str) -> None:
+    world = Scheduled(keepLast=2)
+    world.run(900, 901)
+    world.switch_data(cluster_id)
+    world.run(0, 0)
+    status = world.restore_status()
+    assert (status["phase"], status.get("backup")) == ("Failed", None)
+    assert "a-20261121-0930 (901 keys" in status["message"]
+    assert "a-20261121-1030 (0 keys" in status["message"]
+    world.accept(world.retained()[-1])
+    assert world.restore_status()["phase"] == "Failed"
+    assert RESTORE_ANNOTATION not in world.named("EtcdCluster", "a")["metadata"].get("annotations", {})
+
+
+def test_recreated_cluster_is_restored_from_the_only_data_that_was_backed_up() -> None:
+    world = Scheduled()
+    world.run(900)
+    world.switch_data("e2")
+    world.reconcile()
+    assert world.restore_status()["backup"] == "a-20261121-0900"
