@@ -9,7 +9,7 @@ import itertools
 import os
 import signal
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -117,11 +117,12 @@ class MemberProcess:
         text = text.replace('"/var/lib/etcd/', f'"{self.folder}/').replace('"/tls/', f'"{tls}/')
         (self.folder / "etcd.yaml").write_text(text)
 
-    async def start(self) -> None:
+    async def start(self, wrapper: Sequence[str] = ()) -> None:
+        """Start etcd. `wrapper` is a command that executes its remaining arguments."""
         _, *flags = etcd_command(self.version, f"--config-file={self.folder / 'etcd.yaml'}")
         with self.log.open("ab") as log:
             self.process = await asyncio.create_subprocess_exec(
-                etcd_program(self.version), *flags, stdout=log, stderr=log
+                *wrapper, etcd_program(self.version), *flags, stdout=log, stderr=log
             )
 
     async def stop(self, how: signal.Signals = signal.SIGKILL) -> None:

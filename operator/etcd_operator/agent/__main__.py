@@ -98,8 +98,14 @@ def _run(function: str, **arguments: Any) -> Succeeded | Failed:
         return Failed(ErrorCode.INTERRUPTED, "The pod was stopped before it finished.")
     except Exception as error:  # noqa: BLE001 - every failure must reach the termination message
         traceback.print_exc()
-        return Failed(ErrorCode.UNKNOWN, f"An unexpected error occurred ({type(error).__name__}: {error}).")
+        return Failed(ErrorCode.UNKNOWN, _describe_unexpected_error(error))
     return Succeeded(result or {})
+
+
+def _describe_unexpected_error(error: Exception) -> str:
+    if isinstance(error, OSError) and error.filename:
+        return f"Cannot access {error.filename}: {error.strerror}. Check the volume and the owner of its files."
+    return f"An unexpected error occurred ({type(error).__name__}: {error})."
 
 
 async def _run_until_sigterm(work: Coroutine[Any, Any, Any]) -> Any:

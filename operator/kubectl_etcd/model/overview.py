@@ -232,10 +232,12 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
             yield "Take a backup that the operator can restore", f"etcd backup {name} --wait"
         yield "Choose a backup to restore to a new cluster", f"etcd backups {name}"
         return
+    if Reason.VOLUME_FAILED in reasons:
+        return  # The data may be intact, and the status says how to repair the volume.
     if Reason.NO_LEADER in reasons:
         yield "Only if the failed members cannot return, recover from a survivor", f"etcd recover {name} --wait"
     if latest_backup(overview.backups or ()):
-        yield "Only if no member has usable data, restore a backup", f"etcd restore {name} --latest --wait"
+        yield "Only if the data of all members is lost, restore a backup", f"etcd restore {name} --latest --wait"
 
 
 def as_document(overview: Overview) -> Manifest:

@@ -110,3 +110,21 @@ def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: L
     assert not etcd.ready_addresses()
     with pytest.raises(KubectlError):
         etcd.etcdctl("get", "kept", "--command-timeout=3s")
+
+
+@pytest.mark.parametrize("path", ["member/snap/db", "member/wal"])
+def test_inaccessible_data_is_not_reported_as_lost(etcd: Etcd, local: LocalCluster, path: str) -> None:
+    """The cause must survive the kubelet's truncation of the termination message."""
+    etcd.create(members=1)
+    etcd.put("kept", "yes")
+    node, container = etcd.container("a-0")
+    target = f"{etcd.volume_folder('a-0')}/*/{path}"
+    script = f"chown 0:0 {target}; chmod go= {target}; ctr -n k8s.io tasks kill -s SIGKILL {container}"
+    result = local.exec(node, ["sh", "-ec", script])
+    assert result.returncode == 0, result
+    etcd.wait_condition("permission denied", "First repair the volume of a-0", timeout=60)
+    assert "delete" not in etcd.condition("Available")["message"].lower()
+    result = local.exec(node, ["sh", "-ec", f"chown 65532:65532 {target}"])
+    assert result.returncode == 0, result
+    etcd.wait_reconciled()
+    assert etcd.read_from("a-0", "kept") == "yes"

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import fcntl
 import os
 import shutil
 import signal
@@ -16,6 +17,9 @@ from etcd_operator.core.etcd.config import Options
 from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.options import minor
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd
+
+#: Without its capabilities, root is subject to file permissions.
+WITHOUT_PRIVILEGES = ("setpriv", "--bounding-set=-all", "--inh-caps=-all") if os.geteuid() == 0 else ()
 
 
 @pytest.fixture(params=VERSIONS)
@@ -35,7 +39,7 @@ def write_bootstrap_guard(etcd: LocalEtcd, member: MemberProcess, options: Optio
 
 async def start_and_classify_failure(member: MemberProcess) -> tuple[FailureKind, str]:
     member.log.write_bytes(b"")
-    await member.start()
+    await member.start(WITHOUT_PRIVILEGES)
     code = await member.exit_code()
     failure = diagnose_exit(member.last_log(), code)
     return failure.kind, failure.message
@@ -114,7 +118,7 @@ def truncate_database(database: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [overwrite_database, truncate_database])
-async def test_unreadable_database_is_classified_as_corrupt(one: LocalEtcd, damage: Callable[[Path], None]) -> None:
+async def test_damaged_database_is_classified_as_corrupt(one: LocalEtcd, damage: Callable[[Path], None]) -> None:
     member = one.members["m0"]
     damage(member.folder / "i1/member/snap/db")
     kind, message = await start_and_classify_failure(member)
@@ -126,6 +130,25 @@ async def test_empty_wal_is_classified_as_corrupt(one: LocalEtcd) -> None:
     (log,) = (member.folder / "i1/member/wal").glob("*.wal")
     log.write_bytes(b"")
     assert await start_and_classify_failure(member) == (FailureKind.CORRUPT, "the write-ahead log is empty")
+
+
+async def test_inaccessible_data_is_neither_corrupt_nor_missing(one: LocalEtcd) -> None:
+    member = one.members["m0"]
+    (log,) = (member.folder / "i1/member/wal").glob("*.wal")
+    database = member.folder / "i1/member/snap/db"
+    for path in (database, database.parent, log, *log.parents[:3]):
+        mode = path.stat().st_mode
+        path.chmod(0)
+        kind, message = await start_and_classify_failure(member)
+        path.chmod(mode)
+        assert (kind, "permission denied" in message) == (FailureKind.STORAGE, True), (path, message)
+    with log.open("r+b") as locked_file:
+        fcntl.lockf(locked_file, fcntl.LOCK_EX)
+        kind, message = await start_and_classify_failure(member)
+    assert (kind, "another process" in message) == (FailureKind.STORAGE, True), message
+    await member.start()
+    await one.wait_until_healthy()
+    assert await one.client.get(one.endpoint("m0"), b"k") == b"v"
 
 
 @contextlib.contextmanager

@@ -8,6 +8,7 @@ Elections and commits follow Raft. See `etcd_client` for requests, `membership` 
 from the log, and `versions` for version compatibility.
 """
 
+import posixpath
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -29,6 +30,10 @@ BOOTSTRAP_GUARD_ERROR = DISCOVERY % "cannot fetch cluster info from peer urls: n
 BOOTSTRAPPED = DISCOVERY % "member %s has already been bootstrapped"
 MEMBER_LIST = DISCOVERY % "error validating peerURLs {ClusterID:%x Members:[%s] RemovedMemberIDs:[]}: %s"
 CORRUPT = '{"level":"fatal","msg":"failed to open database","error":"invalid database"}'
+ACCESS_DENIED = (
+    '{"level":"panic","msg":"failed to open database","error":"open %s/member/snap/db: permission denied"}\n'
+    "panic: failed to open database"
+)
 NO_FILE = '{"level":"warn","msg":"failed to verify flags","error":"open /etc/etcd/%s.yaml: no such file or directory"}'
 #: etcd looks for a completed downgrade only every 5 s, which leaves the operator time for several writes.
 DOWNGRADE_CHECK_STEPS = 20
@@ -45,7 +50,8 @@ class Data:
     Attributes:
         joined: The member joined an existing cluster. It knows no voters until it has log entries.
         incomplete: etcd was killed after its first disk write, before the log had an entry.
-        unreadable: etcd cannot open the directory.
+        unreadable: etcd cannot open the directory, because its files are corrupt.
+        access_denied: The files are intact, but belong to another user.
         diverged: etcd can open the directory, but its keys do not match the log.
     """
 
@@ -55,6 +61,7 @@ class Data:
     joined: bool = False
     incomplete: bool = False
     unreadable: bool = False
+    access_denied: bool = False
     diverged: bool = False
     term: int = 0
     log: list[tuple[int, str]] = field(default_factory=list)
@@ -190,7 +197,7 @@ class Etcd:
             raise EtcdExitedError(NO_FILE % pod)
         try:
             file = yaml.load(text, Loader=yaml.CSafeLoader)
-            path = file["data-dir"]
+            path = posixpath.normpath(file["data-dir"])
         except (yaml.YAMLError, KeyError, TypeError):
             raise EtcdExitedError('{"level":"fatal","msg":"failed to verify flags","error":"yaml"}') from None
         peer, server = mounts.get("peer", {}), mounts.get("server", {})
@@ -203,6 +210,8 @@ class Etcd:
         data = volume.directories[path]
         if any(member.data is data for member in self.processes.values()):
             raise EtcdExitedError('{"level":"fatal","msg":"cannot lock the directory","error":"another etcd has it"}')
+        if data.access_denied:
+            raise EtcdExitedError(ACCESS_DENIED % path)
         if data.unreadable:
             raise EtcdExitedError(CORRUPT)
         replayed = (entry for _, entry in data.log[data.snapshot :])

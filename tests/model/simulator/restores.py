@@ -21,6 +21,7 @@ from support.helpers import agent_error, agent_result
 
 #: A larger backup fits on no simulated volume.
 VOLUME_BYTES = 2**40
+_ACCESS_DENIED_MESSAGE = "Cannot access member/wal: Permission denied."
 
 
 @dataclass
@@ -59,9 +60,12 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         result: dict[str, Any] = {"term": 0, "index": 0, "read_error": "crc mismatch"}
         if data and not data.unreadable:
             result = dict(zip(("term", "index"), data.log_position, strict=True))
-        terminated_state = {"terminated": {"exitCode": 0, "message": json.dumps(agent_result(result))}}
+        phase, code, report = "Succeeded", 0, agent_result(result)
+        if data and data.access_denied:
+            phase, code, report = "Failed", 1, agent_error(_ACCESS_DENIED_MESSAGE)
+        terminated_state = {"terminated": {"exitCode": code, "message": json.dumps(report)}}
         pod["status"] |= {
-            "phase": "Succeeded",
+            "phase": phase,
             "containerStatuses": [{"name": container["name"], "state": terminated_state}],
         }
         return
@@ -101,6 +105,9 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             return
         if source is None:
             _finish_pod(pod, "Failed", 1, agent_error("there is no data"), clock())
+            return
+        if source.access_denied:
+            _finish_pod(pod, "Failed", 1, agent_error(_ACCESS_DENIED_MESSAGE), clock())
             return
         source.commit_all()
         puts = tuple(entry for _, entry in source.log[: source.commit] if entry.startswith("put "))

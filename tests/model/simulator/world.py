@@ -215,6 +215,21 @@ class World:
 
         self._damage_volume(pod, make_unreadable)
 
+    def deny_access(self, pod: str) -> None:
+        """Kill a member and give its intact files to another user. It cannot start until `restore_access`."""
+
+        def change_owner(volume: Volume) -> None:
+            for data in volume.directories.values():
+                data.access_denied = True
+
+        self._damage_volume(pod, change_owner)
+
+    def restore_access(self) -> None:
+        """Undo `deny_access` on all volumes."""
+        for volume in self.kubernetes.nodes.volumes.values():
+            for data in volume.directories.values():
+                data.access_denied = False
+
     def _damage_volume(self, pod: str, damage: Callable[[Volume], None]) -> None:
         volume = self.kubernetes.volume_of(pod)
         if volume is not None and volume.directories:

@@ -124,6 +124,7 @@ def test_problem_is_shown(changes: dict[str, Any], expected: str) -> None:
         ("DataMissing", "Memory", ["backups"]),
         ("PodStarting", "Disk", ["status", "restore"]),
         ("DataMissing", "Disk", ["restore"]),
+        ("VolumeFailed", "Disk", []),
     ],
 )
 def test_quorum_loss_suggests_the_safest_command_first(last_member: str, medium: str, expected: list[str]) -> None:

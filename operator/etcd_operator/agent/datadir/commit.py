@@ -5,7 +5,7 @@ a member learns of a commit from a later Raft message, and persists the index on
 killed member can therefore hold acknowledged writes above that index. Committing the whole log keeps these writes, as a
 newly elected leader would. Unacknowledged writes may be committed too.
 
-The program is safe to kill and rerun. It leaves an unreadable WAL unchanged, so that etcd reports the error.
+The program is safe to kill and rerun. It leaves a damaged WAL unchanged, so that etcd reports the error.
 """
 
 import fcntl
@@ -50,10 +50,13 @@ def commit_all(directory: Path) -> dict[str, Any]:
 
 
 def last_entry(directory: Path) -> dict[str, Any]:
-    """Return the term and index of the last entry that `commit_all` would keep, or zeros and the read error.
+    """Return the term and index of the last entry that `commit_all` would keep, or zeros and why there is none.
 
     In any majority, the member whose last entry has the highest (term, index) has every acknowledged write. Raft elects
     leaders by the same rule. This function is read-only.
+
+    Raises:
+        OSError: The log is not accessible. It may still be the most recent one, so callers must not skip it.
     """
     problem = "the write-ahead log does not exist"
     try:
@@ -61,14 +64,17 @@ def last_entry(directory: Path) -> dict[str, Any]:
             with paths[-1].open("rb") as last:
                 log = read_log(paths[:-1], last)
             return {"term": log.term, "index": log.end}
-    except (DamagedError, OSError) as error:
+    except DamagedError as error:
         problem = str(error)
     return {"term": 0, "index": 0, "read_error": problem}
 
 
 def list_wal_segments(directory: Path) -> list[Path]:
-    """Return a member's WAL files, oldest first."""
-    return sorted(path for path in (directory / "member" / "wal").glob("*.wal") if _SEGMENT.fullmatch(path.name))
+    """Return a member's WAL files, oldest first. Raises `OSError` if they cannot be listed, which `glob` would hide."""
+    try:
+        return sorted(path for path in (directory / "member" / "wal").iterdir() if _SEGMENT.fullmatch(path.name))
+    except FileNotFoundError:
+        return []
 
 
 def read_log(older: Sequence[Path], last: BinaryIO) -> Log:

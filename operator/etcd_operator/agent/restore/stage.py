@@ -49,9 +49,12 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
     folder = prepare(volume, name)
     check_directory_id(source)
     database = volume / source / "member" / "snap" / "db"
-    if not database.is_file():
-        raise AgentError(ErrorCode.DATA_NOT_FOUND, f"Data directory {source} no longer exists.", retryable=False)
-    check_volume_space(volume, database.stat().st_size)
+    try:
+        size_bytes = database.stat().st_size
+    except FileNotFoundError:
+        message = f"Data directory {source} no longer exists."
+        raise AgentError(ErrorCode.DATA_NOT_FOUND, message, retryable=False) from None
+    check_volume_space(volume, size_bytes)
     write_identity(folder / "tls")
     commit_all(volume / source)
 

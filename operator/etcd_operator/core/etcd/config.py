@@ -36,6 +36,11 @@ ALLOWED_CN_VERSION = (3, 5, 15)
 #: kube-apiserver needs progress notifications on idle watches for consistent reads from cache. kubeadm sets this too.
 WATCH_PROGRESS_INTERVAL = "5s"
 
+#: etcd takes a WAL directory that it may not open for an empty one (Exist in server/storage/wal/util.go), so the
+#: bootstrap guard would report intact data as missing. Before that, etcd lists `data-dir` as written, and exits with
+#: the real error unless the path does not exist. With this suffix, the path leads through the WAL directory and back.
+_WAL_ACCESS_CHECK = "/member/wal/../.."
+
 #: Go listens on both IPv4 and IPv6 for this address, and it also works if IPv6 is disabled.
 _ANY_ADDRESS = "0.0.0.0"
 _LOOPBACK = "127.0.0.1"
@@ -97,7 +102,7 @@ def member_file(
     is_guard = state == "existing" and set(initial_cluster) == {name}
     membership = {
         "name": name,
-        "data-dir": data_dir,
+        "data-dir": data_dir + _WAL_ACCESS_CHECK if is_guard else data_dir,
         "initial-cluster": ",".join(f"{member}={url}" for member, url in sorted(initial_cluster.items())),
         "initial-cluster-state": state,
         "initial-cluster-token": token,
@@ -165,6 +170,7 @@ def _render(settings: Mapping[str, Any], comment: Sequence[str] = ()) -> str:
 _BOOTSTRAP_GUARD_COMMENT = (
     "# Bootstrap guard: only this member is listed. etcd ignores the list if it has data. If the data",
     "# directory is empty, etcd exits instead of rejoining without its previous votes and log entries.",
+    "# data-dir leads through member/wal, so that etcd does not take an inaccessible log for a missing one.",
 )
 
 

@@ -1,7 +1,10 @@
 """Diagnoses why etcd exited from its container's termination message.
 
 The message holds the last 2048 bytes or 80 lines of the log. Its first line is often truncated, and a panic's stack
-trace can displace the cause. The phrases in `LOG_PATTERNS` come from provoking each failure in etcd 3.5, 3.6 and 3.7.
+trace can displace the cause. The phrases come from provoking each failure in etcd 3.5, 3.6 and 3.7.
+
+Data counts as lost or corrupt only if the log has a phrase from `DATA_LOSS_PATTERNS`. Any other failure to open or read
+a file says nothing about its content.
 
 A diagnosis describes only a symptom. For example, the bootstrap guard (see `core.etcd.config`) makes a member exit if
 its data directory is empty, but a joining member without DNS logs the same error. A data directory from another cluster
@@ -10,6 +13,7 @@ cannot be diagnosed here, because etcd serves that data without an error.
 
 import json
 import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum, auto
 
@@ -28,7 +32,7 @@ class FailureKind(StrEnum):
     TLS = auto()
     ADDRESS_IN_USE = auto()
     NO_SPACE = auto()
-    STORAGE = auto()  # the volume is read-only, not accessible, or fails
+    STORAGE = auto()  # the files are not accessible, and may be intact
     LOST_ENTRIES = auto()  # the log lacks entries that the member acknowledged, so the disk has an older state
     CORRUPT = auto()
     WRONG_VERSION = auto()  # the data or the cluster has an incompatible minor version
@@ -52,32 +56,23 @@ LOG_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
     ("permanently removed from the cluster", FailureKind.REMOVED, "the member was removed from the cluster"),
     ("disk quota exceeded", FailureKind.NO_SPACE, "the volume's disk quota is exceeded"),
     ("cannot allocate memory", FailureKind.KILLED, "etcd could not allocate memory"),
+    ("out of memory", FailureKind.KILLED, "etcd could not allocate memory"),
     ("too many open files", FailureKind.STORAGE, "etcd reached the limit of open files: {error}"),
     ("read-only file system", FailureKind.STORAGE, "the volume is read-only"),
     ("input/output error", FailureKind.STORAGE, "the volume has I/O errors: {error}"),
+    ("stale file handle", FailureKind.STORAGE, "the volume is no longer mounted: {error}"),
+    ("transport endpoint is not connected", FailureKind.STORAGE, "the volume is no longer mounted: {error}"),
+    ("no such device", FailureKind.STORAGE, "the volume cannot map the database into memory: {error}"),
+    ("no locks available", FailureKind.STORAGE, "the volume does not support file locks: {error}"),
+    ("file already locked", FailureKind.STORAGE, "another process uses the data directory: {error}"),
     ("cannot access data directory", FailureKind.STORAGE, "etcd cannot write to its data directory: {error}"),
     (
         "failed to create WAL",
         FailureKind.STORAGE,
         "etcd cannot create its write-ahead log, possibly because the volume is full or read-only",
     ),
-    (
-        "cannot fetch cluster info from peer urls",
-        FailureKind.BOOTSTRAP_GUARD,
-        "the data directory is empty, and etcd cannot get the member list from a peer",
-    ),
-    (
-        "has already been bootstrapped",
-        FailureKind.ALREADY_BOOTSTRAPPED,
-        "the data directory is empty, but the member has already been bootstrapped",
-    ),
     ("error validating peerURLs", FailureKind.MEMBER_LIST, "initial-cluster does not match the member list: {error}"),
     ("in the initial cluster configuration", FailureKind.MEMBER_LIST, "initial-cluster does not include this member"),
-    (
-        "lastIndex(",
-        FailureKind.LOST_ENTRIES,
-        "acknowledged log entries are missing because the disk lost writes or is an older copy",
-    ),
     ('" is not supported', FailureKind.WRONG_VERSION, "the data was written by a newer etcd version: {error}"),
     ("invalid downgrade", FailureKind.WRONG_VERSION, "the data or the cluster requires a newer etcd version: {error}"),
     (
@@ -92,16 +87,6 @@ LOG_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
     ),
     ("address already in use", FailureKind.ADDRESS_IN_USE, "a port is already in use: {error}"),
     ("cannot assign requested address", FailureKind.ADDRESS_IN_USE, "etcd cannot bind to its listen address: {error}"),
-    ("found data inconsistency with peers", FailureKind.CORRUPT, "the data differs from that of the other members"),
-    ("crc mismatch", FailureKind.CORRUPT, "the write-ahead log is corrupt: {error}"),
-    ("snapshot file doesn't exist", FailureKind.CORRUPT, "a snapshot file is missing from the data directory"),
-    ("failed to open database", FailureKind.CORRUPT, "the database cannot be opened: {error}"),
-    ("failed to open WAL", FailureKind.CORRUPT, "the write-ahead log cannot be opened: {error}"),
-    ("failed to read WAL", FailureKind.CORRUPT, "the write-ahead log cannot be read: {error}"),
-    ("failed to recover", FailureKind.CORRUPT, "the data cannot be read: {error}"),
-    ("file size too small", FailureKind.CORRUPT, "the database file is truncated"),
-    ("cannot use none as id", FailureKind.CORRUPT, "the write-ahead log is empty"),
-    ("freepages:", FailureKind.CORRUPT, "the database is corrupt"),
     ("private key does not match", FailureKind.TLS, "the private key does not match the certificate"),
     ("failed to find any PEM data", FailureKind.TLS, "the certificate or key is not valid PEM"),
     ("x509:", FailureKind.TLS, "the certificate is invalid: {error}"),
@@ -114,6 +99,37 @@ LOG_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
     ("error setting up initial cluster", FailureKind.BAD_OPTION, "etcd rejected its configuration: {error}"),
     ("server is stopping", FailureKind.STOPPED, "etcd was stopped or removed from the cluster during startup"),
     ("unexpected error setting up", FailureKind.BAD_OPTION, "etcd rejected its configuration: {error}"),
+    ("permission denied", FailureKind.STORAGE, "the data is not accessible: {error}"),
+    ("operation not permitted", FailureKind.STORAGE, "the data is not accessible: {error}"),
+)
+
+#: Fatal errors that etcd reports only after it has looked at the data. They count if nothing in `LOG_PATTERNS` matches.
+#: Do not add a message that wraps any error, such as "failed to open database".
+DATA_LOSS_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
+    (
+        "cannot fetch cluster info from peer urls",
+        FailureKind.BOOTSTRAP_GUARD,
+        "the data directory is empty, and etcd cannot get the member list from a peer",
+    ),
+    (
+        "has already been bootstrapped",
+        FailureKind.ALREADY_BOOTSTRAPPED,
+        "the data directory is empty, but the member has already been bootstrapped",
+    ),
+    (
+        "lastIndex(",
+        FailureKind.LOST_ENTRIES,
+        "acknowledged log entries are missing because the disk lost writes or is an older copy",
+    ),
+    ("found data inconsistency with peers", FailureKind.CORRUPT, "the data differs from that of the other members"),
+    ("crc mismatch", FailureKind.CORRUPT, "the write-ahead log is corrupt: {error}"),
+    ("cannot use none as id", FailureKind.CORRUPT, "the write-ahead log is empty"),
+    ("snapshot file doesn't exist", FailureKind.CORRUPT, "a snapshot file is missing from the data directory"),
+    ("failed to recover v3 backend from snapshot", FailureKind.CORRUPT, "the database is older than the log"),
+    ("invalid database", FailureKind.CORRUPT, "the database cannot be opened: {error}"),
+    ("checksum error", FailureKind.CORRUPT, "the database cannot be opened: {error}"),
+    ("file size too small", FailureKind.CORRUPT, "the database file is truncated"),
+    ("freepages:", FailureKind.CORRUPT, "the database is corrupt"),
 )
 
 #: Used if the log shows no cause. A signal results in 128 plus its number.
@@ -171,12 +187,12 @@ def diagnose_exit(last_log: str, exit_code: int | None = None) -> Failure:
     if (fatal_lines or exit_code in ETCD_EXIT_CODES) and "no space left on device" in last_log:
         return Failure(kind=FailureKind.NO_SPACE, message="the volume is full")
     reasons = fatal_lines or (lines if exit_code in ETCD_EXIT_CODES else [])
-    for phrase, kind, message in LOG_PATTERNS:
-        for line in reasons:
-            if phrase in line.text:
-                return Failure(kind=kind, message=message.format(error=_shorten(line.error)))
+    if failure := _match(LOG_PATTERNS, reasons) or _match(DATA_LOSS_PATTERNS, fatal_lines):
+        return failure
     if reasons:
-        return Failure(kind=FailureKind.UNKNOWN, message=f"etcd failed: {_shorten(reasons[-1].error)}")
+        # A panic repeats the message of the line before it, without the error.
+        line = next(line for line in reasons if reasons[-1].error in line.text)
+        return Failure(kind=FailureKind.UNKNOWN, message=f"etcd failed: {_shorten(line.error)}")
     if exit_code == PANIC_EXIT_CODE:
         return Failure(
             kind=FailureKind.UNKNOWN,
@@ -184,6 +200,14 @@ def diagnose_exit(last_log: str, exit_code: int | None = None) -> Failure:
         )
     suffix = "" if exit_code is None else f" with exit code {exit_code}"
     return Failure(kind=FailureKind.UNKNOWN, message=f"etcd terminated{suffix} and logged no error")
+
+
+def _match(patterns: Iterable[tuple[str, FailureKind, str]], lines: Sequence[_Line]) -> Failure | None:
+    for phrase, kind, message in patterns:
+        for line in lines:
+            if phrase in line.text:
+                return Failure(kind=kind, message=message.format(error=_shorten(line.error)))
+    return None
 
 
 def _parse_line(raw: str) -> _Line | None:
@@ -200,14 +224,21 @@ def _parse_line(raw: str) -> _Line | None:
         return None if entry.get("level") in ("debug", "info") else _parse_entry(entry)
     if '"stacktrace":' not in raw:  # A fragment of a routine message or of a Go stack trace.
         return None
+    fields = _VALUE.findall(raw) or [("error", _last_field(raw))]
     try:
-        return _parse_entry({"level": "fatal"} | {key: json.loads(f'"{value}"') for key, value in _VALUE.findall(raw)})
+        return _parse_entry({"level": "fatal"} | {key: json.loads(f'"{value}"') for key, value in fields})
     except ValueError:
         return None
 
 
 #: Extracts fields from a line whose start was truncated. Only severe messages end with a stack trace.
 _VALUE = re.compile(r'"(msg|error)":"((?:[^"\\]|\\.)*)"')
+
+
+def _last_field(raw: str) -> str:
+    """Return what remains of the value before the stack trace, which is normally the error. Its key was truncated."""
+    before, separator, _ = raw.partition('","stacktrace":')
+    return before.rpartition('"')[2] if separator else ""
 
 
 def _parse_entry(entry: dict[str, object]) -> _Line | None:

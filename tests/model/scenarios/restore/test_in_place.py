@@ -336,6 +336,26 @@ def test_rollback_falls_back_to_a_member_with_readable_data() -> None:
     world.close()
 
 
+def test_rollback_waits_for_data_that_it_may_not_read() -> None:
+    world = cluster_with_backup()
+    newer_writes = set(world.acknowledged)
+    world.request_restore("one", "old")
+    world.settle()
+    for data in (*pre_restore_data(world, "a-0"), *pre_restore_data(world, "a-1")):
+        data.access_denied = True
+    world.request_restore("one", rollback=True)
+    for _ in range(15):
+        world.reconcile()
+        world.tick(2)
+    assert "Permission denied" in world.restore["message"]
+    world.restore_access()
+    world.tick(60)
+    world.settle()
+    assert_restore_result(world, "RolledBack", has=newer_writes)
+    assert "may be missing" not in world.restore["message"]
+    world.close()
+
+
 def test_rollback_includes_writes_acknowledged_during_shutdown() -> None:
     world = cluster_with_backup()
     newer_writes = set(world.acknowledged)

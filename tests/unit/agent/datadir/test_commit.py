@@ -13,6 +13,7 @@ from etcd_operator.agent.__main__ import main
 from etcd_operator.agent.datadir import commit
 from etcd_operator.agent.datadir.protobuf import encode_fields
 from etcd_operator.agent.datadir.wal import HardState, Kind, Log, crc32c, frame
+from etcd_operator.core.helper.protocol import EXIT_RETRYABLE
 from support.helpers import agent_result
 
 Record = tuple[Kind, bytes]
@@ -201,6 +202,16 @@ def test_last_entry_is_read_without_modifying_log(tmp_path: Path) -> None:
         result = commit.last_entry(folder)
         assert (result["term"], result["index"]) == (0, 0)
         assert cause in result["read_error"]
+
+
+@pytest.mark.parametrize("subcommand", ["commit", "read-log"])
+@pytest.mark.parametrize("path", ["member/wal", "member/wal/0000000000000000-0000000000000000.wal"])
+def test_inaccessible_log_is_a_retryable_failure(tmp_path: Path, subcommand: str, path: str) -> None:
+    """A link to itself cannot be opened, even by root."""
+    (tmp_path / path).parent.mkdir(parents=True)
+    (tmp_path / path).symlink_to(tmp_path / path)
+    assert main([subcommand, str(tmp_path), f"--result={tmp_path / 'result'}"]) == EXIT_RETRYABLE
+    assert f"Cannot access {tmp_path / path}" in (tmp_path / "result").read_text()
 
 
 def test_last_entry_stops_before_own_removal(tmp_path: Path) -> None:

@@ -43,3 +43,9 @@ def test_rollback_without_retained_data_fails_permanently(tmp_path: Path) -> Non
     with pytest.raises(AgentError, match="no longer exists") as error:
         stage.prepare_copy(tmp_path, "new", "before")
     assert not error.value.retryable
+
+
+def test_inaccessible_data_is_not_reported_as_missing(tmp_path: Path) -> None:
+    (tmp_path / "before").symlink_to(tmp_path / "before")
+    with pytest.raises(OSError, match="symbolic links"):
+        stage.prepare_copy(tmp_path, "new", "before")

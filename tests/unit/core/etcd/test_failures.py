@@ -151,3 +151,48 @@ def test_full_volume_is_not_taken_for_corruption() -> None:
         '{"level":"panic","msg":"failed to open database","error":"file size too small"}'
     )
     assert diagnose_exit(log, 2).kind is FailureKind.NO_SPACE
+
+
+def panic(message: str, error: str) -> str:
+    return f'{{"level":"panic","msg":"{message}","error":"{error}",{TRACE}\npanic: {message}\n{GOROUTINE}'
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        panic("failed to open database", "open /var/lib/etcd/i1/member/snap/db: permission denied"),
+        panic("failed to open database", "open /var/lib/etcd/i1/member/snap/db: operation not permitted"),
+        panic("failed to open database", "open /var/lib/etcd/i1/member/snap/db: stale file handle"),
+        panic("failed to open database", "no locks available"),
+        panic("failed to open database", "no such device"),
+        panic("failed to open WAL", "permission denied"),
+        panic("failed to open WAL", "fileutil.TryLockFile failed: fileutil: file already locked"),
+        panic("failed to recover v3 backend from snapshot", "rename /var/lib/etcd/i1/x: permission denied"),
+        fatal("cannot write to WAL directory: open /var/lib/etcd/i1/member/wal/.touch: permission denied"),
+    ],
+)
+def test_inaccessible_file_is_a_storage_failure(log: str) -> None:
+    assert diagnose_exit(log, 2).kind is FailureKind.STORAGE
+
+
+@pytest.mark.parametrize("message", ["failed to open database", "failed to open WAL", "failed to read WAL"])
+def test_unrecognized_error_does_not_prove_corruption(message: str) -> None:
+    failure = diagnose_exit(panic(message, "errno 524"), 2)
+    assert failure.kind is FailureKind.UNKNOWN
+    assert "errno 524" in failure.message
+
+
+def test_warning_does_not_prove_corruption() -> None:
+    log = '{"level":"warn","msg":"failed to read a snap file","error":"snap: crc mismatch"}'
+    assert diagnose_exit(log, 2).kind is FailureKind.UNKNOWN
+
+
+def test_truncation_does_not_turn_denied_access_into_corruption() -> None:
+    log = panic("failed to open database", "open /var/lib/etcd/i1/member/snap/db: permission denied")
+    for start in range(len(log)):
+        expected = FailureKind.STORAGE if "permission denied" in log[start:] else FailureKind.UNKNOWN
+        assert diagnose_exit(log[start:], 2).kind is expected, log[start:]
+
+
+def test_inaccessible_key_is_a_tls_failure() -> None:
+    assert diagnose_exit(fatal("open /tls/peer/tls.key: permission denied"), 1).kind is FailureKind.TLS

@@ -22,6 +22,9 @@ CREATE_REASONS = {"CreateContainerConfigError", "CreateContainerError", "RunCont
 SCHEDULING_GRACE_PERIOD = timedelta(seconds=3)
 #: A webhook can reject a write with a message of any length.
 MAX_CAUSE_CHARACTERS = 800
+VOLUME_REPAIR_ADVICE = (
+    "The data may be intact. Check that the volume is mounted and writable, and that the pod's user owns its files."
+)
 
 
 def member_problem(reason: Reason, message: str) -> Problem:
@@ -161,10 +164,10 @@ def _diagnose_crash(name: str, pod: Pod) -> Problem | None:
             f"Member {name} does not start, because image {_image(pod, 'etcd')} has another minor version of etcd "
             "than spec.version. Its data is unchanged. Correct spec.image.repository or spec.version.",
         )
-    return member_problem(
-        _CRASH_REASONS.get(failure.kind, Reason.ETCD_EXITED),
-        f"The etcd process in pod {name} exited: {failure.message}",
-    )
+    message = f"The etcd process in pod {name} exited: {failure.message}"
+    if failure.kind is FailureKind.STORAGE:
+        message = sentences(message, VOLUME_REPAIR_ADVICE)
+    return member_problem(_CRASH_REASONS.get(failure.kind, Reason.ETCD_EXITED), message)
 
 
 def _has_recovered_from_exit(pod: Pod) -> bool:

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from posixpath import normpath
 from typing import Any
 
 import pytest
@@ -61,14 +62,14 @@ def test_config_has_bootstrap_guard_after_bootstrap() -> None:
 
 def test_data_dir_and_token_include_bootstrap_id() -> None:
     file = file_of(make_desired(bootstrap_id="second"), "a-0")
-    assert file["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/second"
+    assert normpath(file["data-dir"]) == "/var/lib/etcd/a-peers.ns.svc.cluster.local/second"
     assert file["initial-cluster-token"] == "a-second"
 
 
 def test_member_can_have_own_directory_id() -> None:
     desired = replace(make_desired(), member_records={"a-1": MemberRecord(directory_id="later")})
-    assert file_of(desired, "a-1")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
-    assert file_of(desired, "a-0")["data-dir"] == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
+    assert normpath(file_of(desired, "a-1")["data-dir"]) == "/var/lib/etcd/a-peers.ns.svc.cluster.local/later"
+    assert normpath(file_of(desired, "a-0")["data-dir"]) == "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 
 
 def test_computed_cluster_id_matches_etcd() -> None:

@@ -101,9 +101,10 @@ def describe_corruption(state: ClusterState) -> str | None:
         return f"{prefix} The corrupt member was removed, and the operator is disarming the alarm."
     detail = f"The alarm names {' and '.join(named)}." if named else "The alarm names no member."
     return (
-        f"{prefix} {detail} {_describe_comparison(state)} The operator cannot repair this automatically. Delete "
-        "the PersistentVolumeClaim of the corrupt member to replace it, or restore a backup. Then run 'etcdctl "
-        "alarm disarm'."
+        f"{prefix} {detail} {_describe_comparison(state)} The operator cannot repair this automatically. "
+        "Any member may have the only correct data, so first save a snapshot of each. Delete the "
+        "PersistentVolumeClaim of the corrupt member to replace it, or restore a backup. Then run 'etcdctl alarm "
+        "disarm'."
     )
 
 

@@ -9,6 +9,7 @@ compares their logs after they stop, and `force_new_cluster` runs the recovery.
 
 from datetime import datetime, timedelta
 
+from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.recovery import QuorumLost
 from etcd_operator.controllers.cluster.plan.membership.data_loss import (
     bootstrap_guard_error,
@@ -20,6 +21,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.etcd.model import MemberReport
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import sentences
 
 FORCE_FROM_FIELD, ACCEPT_DATA_LOSS_FIELD = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
 NO_AGENT_IMAGE_MESSAGE = (
@@ -98,6 +100,20 @@ def quorum_loss_advice(state: ClusterState) -> str | None:
     intact = {voter.name for voter in (*full, *survivors(state))}
     if full and len(intact) >= state.membership.quorum_size:
         return "The quorum returns with all data when the full volumes have been expanded."
+    return sentences(_repair_advice(state), _last_resort_advice(state)) or None
+
+
+def _repair_advice(state: ClusterState) -> str | None:
+    names = [voter.name for voter in _voters_with_unknown_data(state) if voter.has_problem(Reason.VOLUME_FAILED)]
+    return f"First repair the volume of {' and '.join(names)}, which may have the latest writes." if names else None
+
+
+def _last_resort_advice(state: ClusterState) -> str | None:
+    """Return how to continue without the failed members. It never includes deleting data.
+
+    To etcd, a volume whose disk is not mounted looks the same as one that was emptied.
+    """
+    voters = state.membership.voters
     if best := max(survivors(state), key=_raft_index, default=None):
         return (
             f"If the failed members are permanently lost, set {FORCE_FROM_FIELD}: {best.name} to recover from that "
@@ -107,8 +123,8 @@ def quorum_loss_advice(state: ClusterState) -> str | None:
         return at_risk
     if voters and all(missing_data_reason(state, member) for member in voters):
         return (
-            "No member has any data left. Restore a backup with an EtcdRestore, or reattach a volume with the data. "
-            "To start empty, delete the EtcdCluster and its PersistentVolumeClaims, then create it again."
+            "No member finds usable data. Check that the original volumes are attached, and that their disks are "
+            "mounted and healthy. If the data is lost, restore a backup with an EtcdRestore."
         )
     return None
 
@@ -131,7 +147,8 @@ def describe_expected_loss(state: ClusterState, name: str, *, accepted: bool = F
     compared = (
         [name] if accepted else [name, *(survivor.name for survivor in survivors(state) if survivor.name != name)]
     )
-    others = [member.name for member in _responding_voters(state) if member.name not in compared]
+    with_data = (*_responding_voters(state), *_voters_with_unknown_data(state))
+    others = [member.name for member in with_data if member.name not in compared]
     suffix = f", even if they reached {' or '.join(others)}" if others else ""
     reached = " or ".join(compared)
     return f"The recovery loses writes after revision {report.revision} that did not reach {reached}{suffix}."
@@ -183,14 +200,25 @@ def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
         if reason := missing_data_reason(state, best):
             advice = f"{reason} Save the data with an EtcdBackup"
         return f"Member {best.name} has newer data ({lost}). {advice}, {accept} to discard the newer data."
-    for other in state.membership.voters:
-        if other.report is None and not missing_data_reason(state, other):
-            return (
-                f"Member {other.name} may have newer data but does not respond. {other.unhealthy_message} Wait until "
-                f"it responds, delete PersistentVolumeClaim {state.desired.names.claim(other.name)} if its data is "
-                f"permanently lost, {accept}. {describe_expected_loss(state, member.name, accepted=True)}"
-            )
+    if other := next(iter(_voters_with_unknown_data(state)), None):
+        return (
+            f"Member {other.name} may have newer data but does not respond. {other.unhealthy_message} Repair it, "
+            f"{accept}. {describe_expected_loss(state, member.name, accepted=True)}"
+        )
     return None
+
+
+def _voters_with_unknown_data(state: ClusterState) -> list[MemberState]:
+    """Return the voters that do not respond, and may have writes that no other member has.
+
+    This includes a member with corrupt data. Its log may be intact, and etcd also reports a database as invalid if the
+    disk fails to read it.
+    """
+    return [
+        voter
+        for voter in state.membership.voters
+        if voter.report is None and (voter.has_problem(Reason.DATA_CORRUPT) or not missing_data_reason(state, voter))
+    ]
 
 
 def missing_data_reason(state: ClusterState, member: MemberState) -> str | None:

@@ -2,7 +2,8 @@
 
 Every member's data is retained, and a rollback uses the readable copy with the most up-to-date log. The logs can differ
 because members stop one after another while the rest still acknowledge writes. The rollback falls back to the next copy
-only if the better copy is damaged. The status reports a fallback, because the next copy may lack the last writes.
+only if the better copy is damaged, and waits for one that is only inaccessible. The status reports a fallback, because
+the next copy may lack the last writes.
 """
 
 from collections.abc import Mapping
@@ -10,15 +11,15 @@ from collections.abc import Mapping
 from etcd_operator.controllers.cluster.plan.common.helper_pods import UNKNOWN_LOG_POSITION, LogPosition
 from etcd_operator.controllers.cluster.resources.helpers.staging_pod import RESTORE_CONTAINER, SOURCE_CONTAINER
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.diagnosis import VOLUME_REPAIR_ADVICE
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.records.volumes import old_data
-from etcd_operator.core.etcd.failures import PANIC_EXIT_CODE, FailureKind, diagnose_exit
-from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.etcd.failures import PANIC_EXIT_CODE, Failure, FailureKind, diagnose_exit
+from etcd_operator.core.kube.views import ContainerState, Pod
+from etcd_operator.core.problem import sentences
 
 #: etcd failures that prove that the data is damaged.
 DAMAGED_DATA_FAILURES = {FailureKind.CORRUPT, FailureKind.LOST_ENTRIES, FailureKind.BOOTSTRAP_GUARD}
-#: Failures that a transient disk error can also cause. They count as damage only if they persist.
-AMBIGUOUS_FAILURES = {FailureKind.STORAGE, FailureKind.STOPPED, FailureKind.UNKNOWN}
 #: After this many container restarts, a failure counts as persistent.
 PERSISTENT_FAILURE_RESTARTS = 5
 
@@ -51,16 +52,22 @@ def diagnose_rollback_pod(pod: Pod) -> tuple[str, bool] | None:
     server = pod.container(SOURCE_CONTAINER)
     if terminated := server.previous_exit:  # This container should never exit early.
         failure = diagnose_exit(terminated.message, terminated.exit_code)
-        persistent = server.restart_count >= PERSISTENT_FAILURE_RESTARTS
-        return failure.message, failure.kind in DAMAGED_DATA_FAILURES or (
-            persistent and failure.kind in AMBIGUOUS_FAILURES
-        )
+        if failure.kind is FailureKind.STORAGE:
+            return sentences(failure.message, VOLUME_REPAIR_ADVICE), False
+        is_persistent = server.restart_count >= PERSISTENT_FAILURE_RESTARTS
+        suggests_damage = failure.kind is FailureKind.STOPPED or _is_unexplained_panic(failure, terminated)
+        return failure.message, failure.kind in DAMAGED_DATA_FAILURES or (is_persistent and suggests_damage)
     terminated = pod.container(RESTORE_CONTAINER).terminated
     if terminated and terminated.exit_code:
         failure = diagnose_exit(terminated.message, terminated.exit_code)
-        if failure.kind in DAMAGED_DATA_FAILURES or terminated.exit_code == PANIC_EXIT_CODE:
+        if failure.kind in DAMAGED_DATA_FAILURES or _is_unexplained_panic(failure, terminated):
             return failure.message, True
     return None
+
+
+def _is_unexplained_panic(failure: Failure, terminated: ContainerState) -> bool:
+    """Whether the exit looks like that on a corrupt database page, where the stack trace displaces the cause."""
+    return failure.kind is FailureKind.UNKNOWN and terminated.exit_code == PANIC_EXIT_CODE
 
 
 def is_crash_looping(pod: Pod) -> bool:

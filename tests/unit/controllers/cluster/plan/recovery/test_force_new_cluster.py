@@ -110,12 +110,12 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
     assert (quorum_lost.since, quorum_lost.members, quorum_lost.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
 
 
-def test_restore_is_advised_when_no_member_has_data() -> None:
+def test_checking_the_volumes_is_advised_before_a_restore() -> None:
     observed = without(with_lost_quorum("a-0", "a-1", "a-2"), "claims")
-    assert (
-        "No member has any data left. Restore a backup with an EtcdRestore, or reattach a volume"
-        in condition(observed, "Available")[1]
-    )
+    message = condition(observed, "Available")[1]
+    assert "No member finds usable data. Check that the original volumes are attached" in message
+    assert "If the data is lost, restore a backup with an EtcdRestore." in message
+    assert "delete" not in message.lower()
 
 
 def test_quorum_loss_is_recorded_until_quorum_returns() -> None:
@@ -219,8 +219,18 @@ def test_unreachable_member_with_data_requires_accept_data_loss() -> None:
     assert plan_for(observed).rule != "recover_quorum"
     message = recovery_rejection_reason(make_state(observed)) or ""
     assert "a-1 may have newer data but does not respond. Pod a-1 is missing." in message
-    assert "PersistentVolumeClaim data-a-1" in message
-    assert "The recovery loses writes after revision 50 that did not reach a-2" in message
+    assert "delete" not in message.lower()
+    assert "The recovery loses writes after revision 50 that did not reach a-2, even if they reached a-1" in message
+    assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover_quorum"
+
+
+def test_corrupt_member_is_not_skipped_without_accept_data_loss() -> None:
+    """Its log can be intact. etcd also reports an invalid database if the disk fails to read it."""
+    log = '{"level":"panic","msg":"failed to open database","error":"invalid database"}'
+    observed = with_pod(with_lost_quorum("a-0", forceFrom="a-2"), "a-1", state=terminated(log), ready=False)
+    observed = with_pod(observed, "a-2", ready=False)
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_desired(), "a-2")))
+    assert "a-1 may have newer data" in (recovery_rejection_reason(make_state(observed)) or "")
     assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover_quorum"
 
 

@@ -13,6 +13,7 @@ from etcd_operator.core.kube.views import Pod
 
 CORRUPT = '{"level":"panic","msg":"failed to open database","error":"invalid database"}'
 DISK = '{"level":"fatal","msg":"discovery failed","error":"read /var/lib/etcd: input/output error"}'
+DENIED = '{"level":"panic","msg":"failed to open database","error":"open member/snap/db: permission denied"}'
 FULL = '{"level":"fatal","msg":"cannot write","error":"no space left on device"}'
 
 
@@ -35,7 +36,9 @@ def failed_restore_pod(message: str, *, code: int) -> Pod:
     [
         (crash_looping_pod(CORRUPT), True),
         (crash_looping_pod(DISK), False),
-        (crash_looping_pod(DISK, restarts=PERSISTENT_FAILURE_RESTARTS), True),
+        (crash_looping_pod(DISK, restarts=PERSISTENT_FAILURE_RESTARTS), False),
+        (crash_looping_pod(DENIED, code=2, restarts=PERSISTENT_FAILURE_RESTARTS), False),
+        (crash_looping_pod(code=255, restarts=PERSISTENT_FAILURE_RESTARTS), False),
         (crash_looping_pod("goroutine 1 [running]:", code=2), False),
         (crash_looping_pod("goroutine 1 [running]:", code=2, restarts=PERSISTENT_FAILURE_RESTARTS), True),
         (crash_looping_pod(code=137, restarts=PERSISTENT_FAILURE_RESTARTS), False),
@@ -48,6 +51,11 @@ def test_data_is_abandoned_only_if_it_caused_the_failure(pod: Pod, is_cause: boo
     assert result is not None
     assert result[0].startswith(("its", "the", "etcd"))
     assert result[1] is is_cause
+
+
+@pytest.mark.parametrize("log", [DENIED, FULL])
+def test_etcdutl_panic_with_an_external_cause_is_not_damage(log: str) -> None:
+    assert diagnose_rollback_pod(failed_restore_pod(log, code=2)) is None
 
 
 @pytest.mark.parametrize("status", [{}, {"initContainerStatuses": [{"name": "source", "state": {"running": {}}}]}])
