@@ -29,6 +29,7 @@ from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.core.kube.names import GROUP
 from etcd_operator.runtime import logs
+from etcd_operator.runtime.clock import SYSTEM_CLOCK
 from etcd_operator.runtime.controller import Context, Controller
 from etcd_operator.runtime.dispatcher import Dispatcher
 from etcd_operator.runtime.health import HealthServer
@@ -71,9 +72,14 @@ def create_controllers(
     from etcd_operator.controllers.restore.controller import EtcdRestoreController
     from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
 
-    etcd = EtcdClient(count=metrics.record_etcd_call)
     context = Context(
-        kube=kube, cache=kube.cache, etcd=etcd, events=events, settings=settings, on_object=metrics.record_object
+        kube=kube,
+        cache=kube.cache,
+        etcd=EtcdClient(count=metrics.record_etcd_call, before_write=kube.require_leadership),
+        events=events,
+        settings=settings,
+        on_object=metrics.record_object,
+        clock=SYSTEM_CLOCK.following(lambda: kube.server_time),
     )
     controllers = (
         ApiServerBindingController(context),

@@ -1,15 +1,23 @@
 """Tests for restarting the operator process when the API server is unreachable."""
 
 import asyncio
+from datetime import UTC, datetime
 from typing import Any, cast
 
 import pytest
 
 from etcd_operator import main
+from etcd_operator.clients.kube.caching_client import CachingKube
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Unavailable
+from etcd_operator.clients.kube.errors import LeadershipLost, Unavailable
+from etcd_operator.core.etcd.auth import Action, AuthChange
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.fence import fence_alarm
+from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.main import Operator, serve
 from etcd_operator.runtime import watchdog
+from etcd_operator.runtime.controller import Context
+from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.settings import Settings
 from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
 
@@ -51,3 +59,51 @@ async def test_process_restarts_when_api_server_is_unreachable(monkeypatch: pyte
     monkeypatch.setattr(main, "_restart_process", lambda: restarts.append(True))
     await serve(Settings(lease_namespace="ns"), lambda *_: [])
     assert restarts
+
+
+@pytest.fixture
+async def former_leader(monkeypatch: pytest.MonkeyPatch) -> Context:
+    """The context that the controllers of a process without the Lease share."""
+    monkeypatch.setattr(main, "with_shard_gate", lambda context, controllers: context)
+    kube = CachingKube(cast(Any, None), may_write=lambda: False)
+    metrics = Metrics(shard="default", shards=())
+    return cast(Context, main.create_controllers(kube, cast(Any, None), Settings(lease_namespace="ns"), metrics))
+
+
+WRITES: dict[str, tuple[object, ...]] = {
+    "raise_alarm": (fence_alarm(1),),
+    "disarm": (fence_alarm(1),),
+    "member_add": (("https://a:2380",),),
+    "member_remove": (1,),
+    "member_promote": (1,),
+    "move_leader": (1,),
+    "defragment": (),
+    "enable_downgrade": ("3.6",),
+    "cancel_downgrade": (),
+    "commit": (),
+    "write_nothing": (),
+    "change_auth": (AuthChange(action=Action.ENABLE),),
+}
+
+
+@pytest.mark.parametrize("method", WRITES)
+async def test_former_leader_sends_no_write_to_etcd(former_leader: Context, method: str) -> None:
+    async with former_leader.etcd as etcd:
+        with pytest.raises(LeadershipLost):
+            await getattr(etcd, method)(Endpoint(address="127.0.0.1:1"), *WRITES[method])
+        assert etcd.open_connections == 0
+
+
+@pytest.mark.parametrize("method", ["status", "alarms", "count"])
+async def test_former_leader_can_read_etcd(former_leader: Context, method: str) -> None:
+    async with former_leader.etcd as etcd:
+        with pytest.raises(EtcdError):
+            await getattr(etcd, method)(Endpoint(address="127.0.0.1:1"))
+
+
+async def test_controllers_use_the_clock_of_the_api_server(
+    former_leader: Context, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server_time = datetime(2020, 1, 1, tzinfo=UTC)
+    monkeypatch.setattr(Kube, "server_time", server_time)
+    assert former_leader.clock.now() == server_time

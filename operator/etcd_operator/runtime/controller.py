@@ -116,6 +116,7 @@ class Context:
     kube: Kube
     #: Answers reads without a request, but can be out of date. `kube` always asks the API server.
     cache: WatchCache
+    #: Like `kube`, it raises `LeadershipLost` instead of sending a write if this process may no longer be the leader.
     etcd: EtcdClient
     events: EventRecorder
     settings: Settings

@@ -254,6 +254,7 @@ class Operator:
         """Start a new process with no in-memory state."""
         self.kube = StoreKube(self._store, self._meanwhile)
         self.watches = Watches(self._store, self.kube.cache)
+        local_clock = Clock(now=lambda: self._clock() + self.clock_offset, monotonic=lambda: self._clock().timestamp())
         self.context = make_context(
             self.kube,
             cache=self.kube.cache,
@@ -261,7 +262,7 @@ class Operator:
             events=SimpleNamespace(emit=self._emit),
             settings=Settings(cluster_domain=self.domain, agent_image="operator:1"),
             prober=SimpleNamespace(members=self._probe_members, tls=self._probe_tls),
-            clock=Clock(now=lambda: self._clock() + self.clock_offset, monotonic=lambda: self._clock().timestamp()),
+            clock=local_clock.following(lambda: self.kube.server_time),
             new_id=self._next_id,
         )
         self.controller = EtcdClusterController(self.context)

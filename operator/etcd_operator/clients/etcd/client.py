@@ -47,6 +47,12 @@ IDLE_TIMEOUT_SECONDS = 3.0
 _LOGIN_TIMEOUT_SECONDS = 5.0
 _AUTHENTICATE = ("Auth", "Authenticate")
 
+#: The methods that change nothing. Any other counts as a write, except for a request to list the alarms.
+_READ_METHODS = frozenset(
+    {"Status", "MemberList", "HashKV", "Range", "LeaseLeases", "LeaseTimeToLive"}
+    | {"Authenticate", "AuthStatus", "UserList", "UserGet", "RoleList", "RoleGet"}
+)
+
 _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.enable_http_proxy", 0),  # Proxy environment variables must not apply to pod addresses.
     ("grpc.use_local_subchannel_pool", 1),  # Channels must not share reconnect backoff.
@@ -85,6 +91,7 @@ class EtcdClient:
 
     Args:
         count: Metrics callback. Receives the method, such as "Status", and "ok" or the error kind after each call.
+        before_write: Called with the method just before each request that can change etcd. It raises to prevent it.
         idle: Seconds after which an unused connection is closed.
         max_value_bytes: The limit for a `range` response with a single key.
     """
@@ -93,10 +100,12 @@ class EtcdClient:
         self,
         *,
         count: Callable[[str, str], None] = _no_count,
+        before_write: Callable[[str], None] = lambda method: None,
         idle: float = IDLE_TIMEOUT_SECONDS,
         max_value_bytes: int = limits.MAX_DATA_BYTES,
     ) -> None:
         self._count = count
+        self._before_write = before_write
         self._idle = idle
         self._max_value_bytes = max_value_bytes
         # Tokens are kept per member, because a member forgets tokens when it restarts and expires those not sent to it.
@@ -446,6 +455,8 @@ class EtcdClient:
     async def _send(
         self, key: _ConnectionKey, service: str, method: str, request: Any, timeout: float, token: str = ""
     ) -> bytes:
+        if not _is_read(method, request):
+            self._before_write(method)
         connection = self._connect(key)
         connection.calls += 1
         result, error, outcome = b"", None, "cancelled"
@@ -495,6 +506,10 @@ class EtcdClient:
         task = asyncio.ensure_future(_close_channel(connection.channel))
         self._closing.add(task)
         task.add_done_callback(self._closing.discard)
+
+
+def _is_read(method: str, request: Any) -> bool:
+    return method in _READ_METHODS or (method == "Alarm" and request.action == rpc.AlarmRequest.GET)
 
 
 async def _call_unary(

@@ -14,7 +14,7 @@ import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
-from datetime import datetime, timedelta
+from datetime import MAXYEAR, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from itertools import count
 from time import monotonic
@@ -100,13 +100,18 @@ class Kube:
         self._retry_delays = retry_delays
         self._observer = observer
         self._limiter = limiter
-        #: Returns whether this process may still write. Check it before writes to other systems, too.
+        #: Returns whether this process may still write. Pass it to the clients of other Kubernetes clusters.
         self.may_write = may_write
-        #: The Date header of the last response, and the local monotonic time when it arrived.
+        #: The Date header of a response, and the local monotonic time when it arrived.
         self._clock_sample: tuple[datetime, float] | None = None
 
     async def close(self) -> None:
         await self._connection.close()
+
+    def require_leadership(self, request: str) -> None:
+        """Raise `LeadershipLost` unless this process may still write. `request` describes the write."""
+        if not self.may_write():
+            raise LeadershipLost(request)
 
     @property
     def server_time(self) -> datetime | None:
@@ -119,6 +124,15 @@ class Kube:
             return None
         server_time, received_at = self._clock_sample
         return server_time + timedelta(seconds=monotonic() - received_at)
+
+    def _sample_clock(self, date: datetime, request_seconds: float) -> None:
+        """Correct `server_time` if a Date header contradicts it.
+
+        The header is rounded down to a second and arrives late, so using every header would move the time backward.
+        """
+        estimate = self.server_time
+        if estimate is None or not 0 <= (estimate - date).total_seconds() <= 1 + request_seconds:
+            self._clock_sample = date, monotonic()
 
     async def get(self, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
         """Return the object from a consistent read, or None if it does not exist."""
@@ -449,8 +463,8 @@ class Kube:
             if self._limiter is not None:
                 await self._limiter.acquire()
             # Check after the wait, during which this process can lose the Lease.
-            if method != "GET" and not self.may_write():
-                raise LeadershipLost(request)
+            if method != "GET":
+                self.require_leadership(request)
             try:
                 return await self._attempt(
                     verb, method, url, decode, request=request, headers=headers, body=body, max_bytes=max_bytes
@@ -490,7 +504,7 @@ class Kube:
             untrusted = self._connection.untrusted
             content = await read_body(response.response, max_bytes)
             if (date := _parse_date_header(response.headers.get("Date"))) is not None:
-                self._clock_sample = date, monotonic()
+                self._sample_clock(date, monotonic() - started)
             code = str(response.status)
             if response.status >= 300:
                 raise error_from_response(
@@ -538,9 +552,11 @@ def _label_selector(labels: Mapping[str, str]) -> str:
 def _parse_date_header(date: str | None) -> datetime | None:
     """Parse a `Date` header (RFC 9110, 6.6.1), which Go servers always send. Return None if missing or invalid."""
     try:
-        return parsedate_to_datetime(date) if date else None
+        parsed = parsedate_to_datetime(date or "")
     except (ValueError, OverflowError):
         return None
+    # An untrusted server could otherwise cause an error in a later comparison or addition.
+    return parsed if parsed.tzinfo and parsed.year < MAXYEAR else None
 
 
 async def _run_by_size(size_bytes: int, work: Callable[[], T]) -> T:

@@ -121,7 +121,8 @@ def _blocked(cause: str, seconds: float) -> Wait:
 
 def _retry_time(observed: Observation) -> datetime:
     """Return when to retry a failed deletion."""
-    failed_at = observed.job_end.changed_at or observed.at
+    job = observed.job
+    failed_at = job.plausible_time(observed.job_end.changed_at, observed.at) if job else observed.at
     deleted_at = observed.backup.metadata.deletion_timestamp
     elapsed = failed_at - deleted_at if deleted_at else timedelta()
     return failed_at + min(max(elapsed / 2, MIN_RETRY_DELAY), MAX_RETRY_DELAY)

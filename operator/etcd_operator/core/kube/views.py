@@ -16,6 +16,8 @@ from etcd_operator.core.kube.names import Manifest
 
 #: The kubelet's limit for a termination message. Other writers of a status, such as a guest cluster, can exceed it.
 MAX_STATUS_MESSAGE_CHARS = 4096
+#: A reported time can be this far ahead, because the API server's time is known only to the second.
+_CLOCK_TOLERANCE = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,16 @@ class KubeObject:
 
     def age(self, now: datetime) -> timedelta:
         return now - self.created_at
+
+    def plausible_time(self, reported: datetime | None, now: datetime) -> datetime:
+        """Return a time in this object's life, as a kubelet, a controller or an agent reported it from its own clock.
+
+        A time that is missing, before the object's creation or in the future is replaced with the creation time. A wait
+        that starts at the result is then neither skipped for a new object nor extended by a clock that is ahead.
+        """
+        if reported is not None and self.created_at <= reported <= now + _CLOCK_TOLERANCE:
+            return reported
+        return self.created_at
 
     @property
     def deleted_at(self) -> datetime | None:

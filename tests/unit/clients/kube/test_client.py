@@ -489,6 +489,32 @@ def test_every_resource_is_found_by_its_manifest() -> None:
         resource_of({"apiVersion": "v1", "kind": "Toaster"})
 
 
+def dated(date: str) -> Answer:
+    async def answer(_: web.Request) -> web.Response:
+        return web.json_response(pod(), headers={"Date": date})
+
+    return answer
+
+
+async def test_server_time_moves_backward_only_with_the_clock_of_the_server(api: Any) -> None:
+    noon, earlier = dated("Wed, 01 Jan 2020 12:00:00 GMT"), dated("Wed, 01 Jan 2020 11:00:00 GMT")
+    async with api(Script(noon, noon, earlier)) as kube:
+        await kube.get(PODS, "ns", "a")
+        await asyncio.sleep(0.05)
+        before = kube.server_time
+        await kube.get(PODS, "ns", "a")
+        assert kube.server_time >= before
+        await kube.get(PODS, "ns", "a")
+        assert kube.server_time.hour == 11
+
+
+@pytest.mark.parametrize("date", ["Fri, 31 Dec 9999 23:59:59 GMT", "Wed, 01 Jan 2020 12:00:00 -0000", "noon"])
+async def test_unusable_date_header_is_ignored(api: Any, date: str) -> None:
+    async with api(Script(dated(date))) as kube:
+        await kube.get(PODS, "ns", "a")
+        assert kube.server_time is None
+
+
 async def test_server_time_advances_between_requests(api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     async with api(Script(ok(pod()))) as kube:
         unknown = kube.server_time

@@ -107,6 +107,7 @@ def agent(
     pod["metadata"] |= {"uid": "u", "creationTimestamp": AT.isoformat()}
     if result is None:
         return Pod({**pod, "status": {"phase": phase or "Running"}})
+    pod["metadata"]["creationTimestamp"] = (AT - timedelta(seconds=ago + 5)).isoformat()
     ended = {
         "finishedAt": (AT - timedelta(seconds=ago)).isoformat(),
         "exitCode": 0,
@@ -260,6 +261,17 @@ def test_failed_node_is_reported_and_retried_later(result: Result, ago: float, i
     else:
         assert isinstance(step, Problem)
         assert (step.reason, step.message) == (result.reason, f"Cannot update node n1. {result.message}")
+
+
+@pytest.mark.parametrize("offset", [timedelta(days=3), timedelta(days=-3)], ids=str)
+@pytest.mark.parametrize(("ago", "is_retried"), [(300, False), (700, True)])
+def test_retry_uses_the_clock_of_the_kubeadm_cluster(offset: timedelta, ago: float, is_retried: bool) -> None:
+    result = Result(result="RolledBack", reason=Reason.API_SERVER_NOT_READY, message="readyz says 500")
+    observed = observe_nodes(node("n1"))
+    observed = observe_nodes(node("n1", agent=agent(expect_start_agent(observed), observed, result, ago=ago)))
+    assert observed.control_plane is not None
+    observed = replace(observed, at=AT + offset, control_plane=replace(observed.control_plane, server_time=AT))
+    assert isinstance(next_step(observed), DeleteAgent) == is_retried
 
 
 def test_accepting_different_data_retries_immediately() -> None:

@@ -68,6 +68,8 @@ class CrashPoint:
 class CrashingKube:
     """Wraps a fake API server and passes every write through a crash point."""
 
+    server_time = None
+
     def __init__(self, kube: hosted.FakeKube, crash_point: CrashPoint) -> None:
         self._world, self._crash_point = kube, crash_point
 

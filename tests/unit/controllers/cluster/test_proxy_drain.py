@@ -10,6 +10,8 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import LeadershipLost
 from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, parse_backend_servers, servers_to_drain
@@ -126,21 +128,19 @@ async def test_repeated_drains_share_one_background_task() -> None:
 
 
 async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
-    desired, kube, removed = make_desired(), SimpleNamespace(may_write=lambda: True), []
+    desired, kube = make_desired(), Kube(cast(Any, None))
 
     async def status(_: Endpoint) -> Any:
         return answer(desired, "a-0").status
 
-    async def remove(_: Endpoint, member: int) -> None:
-        removed.append(member)
-
     async def drain(_: Endpoint | None) -> None:
         kube.may_write = lambda: False
 
-    etcd, proxies = SimpleNamespace(status=status, member_remove=remove), SimpleNamespace(drain=drain)
+    client = EtcdClient(before_write=kube.require_leadership)
+    etcd, proxies = SimpleNamespace(status=status, member_remove=client.member_remove), SimpleNamespace(drain=drain)
     endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in desired.members}
-    executor = Executor(cast(Any, kube), cast(Any, etcd), endpoints, desired.cluster_id, proxies=cast(Any, proxies))
+    executor = Executor(kube, cast(Any, etcd), endpoints, desired.cluster_id, proxies=cast(Any, proxies))
     step = RemoveMember(member="a-2", member_id=0x12, via_member="a-0", reason="")
     with pytest.raises(LeadershipLost):
         await execute_steps(executor, {"metadata": {"namespace": "ns"}}, [step])
-    assert removed == []
+    assert client.open_connections == 0

@@ -176,6 +176,7 @@ class ControlPlanes:
             ),
             secrets=frozenset(secret["metadata"]["name"] for secret in secrets),
             configuration=configuration,
+            server_time=kube.server_time,
             unselected_api_servers=tuple(
                 pod for pod in map(Pod, servers) if _MIRROR_ANNOTATION in pod.annotations and pod.node not in ready
             ),

@@ -9,7 +9,7 @@ import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import timedelta
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan.kubeadm_config import original_flags
@@ -154,7 +154,7 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
 
 def _has_just_finished(observed: Observation, pod: Pod) -> bool:
     """Return whether the agent finished so recently that the mirror pod may not show its change yet."""
-    return has_finished(pod) and observed.at - finished_at(pod) < _MIRROR_POD_LAG
+    return has_finished(pod) and time_since_finish(observed, pod) < _MIRROR_POD_LAG
 
 
 def _original_flags_by_node(observed: Observation) -> dict[str, dict[str, str | None]]:
@@ -318,7 +318,7 @@ def _handle_agent(
     if result.succeeded:
         return None
     is_accepted = result.reason in _DATA_REASONS and observed.binding.spec.accept_different_data
-    is_retry_due = observed.at - finished_at(pod) >= _RETRY_DELAYS.get(result.reason, _DEFAULT_RETRY_DELAY)
+    is_retry_due = time_since_finish(observed, pod) >= _RETRY_DELAYS.get(result.reason, _DEFAULT_RETRY_DELAY)
     if is_accepted or is_retry_due or task_digest(pod) != digest:
         return DeleteAgent(node=node.name, pod=pod)
     hint = MIGRATION_HINT if result.reason in _DATA_REASONS else ""
@@ -340,7 +340,7 @@ def _handle_unfinished_agent(
     if not pod.is_terminating and (should_replace or not (is_started or may_start)):
         return DeleteAgent(node=node.name, pod=pod)
     timeout = _AGENT_BASE_TIMEOUT + 3 * readiness_timeout(observed)
-    if observed.at - pod.created_at > timeout:
+    if pod.age(observed.control_plane_time) > timeout:
         return Problem(
             reason=Reason.AGENT_STUCK,
             message=f"Pod kube-system/{name} on node {node.name} did not finish within"
@@ -357,9 +357,10 @@ def _has_arguments(observed: Observation, node: ControlPlaneNode, task: Task) ->
     return node.has_flags(task.flags) and same_ca and node.annotations.get(BOUND_BY) == observed.identity
 
 
-def finished_at(pod: Pod) -> datetime:
-    terminated = pod.container(CONTAINER).terminated
-    return terminated.finished_at if terminated and terminated.finished_at else pod.created_at
+def time_since_finish(observed: Observation, agent: Pod) -> timedelta:
+    now = observed.control_plane_time
+    terminated = agent.container(CONTAINER).terminated
+    return now - agent.plausible_time(terminated.finished_at if terminated else None, now)
 
 
 def agent_result(pod: Pod) -> Result:

@@ -310,7 +310,7 @@ def _plan_node_after_opening(observed: Observation, node: ControlPlaneNode, star
     delete = DeleteAgent(node=node.name, pod=agent)
     if has_finished(agent):
         plan = _plan_finished(node, agent)
-        is_retry_due = observed.at - kubeadm.finished_at(agent) >= _RETRY_DELAY
+        is_retry_due = kubeadm.time_since_finish(observed, agent) >= _RETRY_DELAY
         return replace(plan, step=delete) if plan.problem and is_retry_due else plan
     # Replace an outdated agent only on a ready Node. A kubelet that uses its node's own API server still reads the
     # fenced source, so it would not see the replacement. Its Node is not ready.
@@ -369,7 +369,7 @@ def _plan_unresponsive(observed: Observation, node: ControlPlaneNode, agent: Pod
         return _NodePlan(previous, waiting_for=Problem(reason=Reason.ROLLING_OUT, message=message))
     if previous == "Pending" and node.ready and not is_fenced(observed):
         timeout = kubeadm.readiness_timeout(observed)
-        if observed.at - agent.created_at <= timeout:
+        if agent.age(observed.control_plane_time) <= timeout:
             return _NodePlan("Pending", waiting_for=_starting(node))
         message = (
             f"{pod} did not report within {timeout.total_seconds():.0f} seconds{waiting_reason(agent)}. Check its"

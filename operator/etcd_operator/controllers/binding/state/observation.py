@@ -112,6 +112,7 @@ class ControlPlane:
         secrets: Names of the existing agent Secrets.
         configuration: The kubeadm-config ConfigMap.
         unselected_api_servers: Mirror pods on nodes that the binding does not select.
+        server_time: The time on the clock of this cluster's API server. None if it is unknown.
     """
 
     uid: str
@@ -120,6 +121,7 @@ class ControlPlane:
     secrets: frozenset[str]
     configuration: Manifest | None
     unselected_api_servers: tuple[Pod, ...] = ()
+    server_time: datetime | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -151,6 +153,11 @@ class Observation:
     unreachable: Problem | None = None
     #: Empty if the image is unknown or not needed.
     agent_image: str = ""
+
+    @property
+    def control_plane_time(self) -> datetime:
+        """The current time for the age of an object in a kubeadm cluster, which has its own clock."""
+        return (self.control_plane.server_time if self.control_plane else None) or self.at
 
     @property
     def target(self) -> WorkloadTarget | None:

@@ -169,11 +169,11 @@ def _min_delay(state: ClusterState, plan: Plan) -> float:
 
 
 def _seconds_until_deadlines(state: ClusterState, status: EtcdClusterStatus) -> list[float]:
-    """Return the seconds until each future deadline. Certificate rules also use the API server's clock."""
+    """Return the seconds until each future deadline. Certificate rules also use the operator's own clock."""
     observed = state.observed
     deadlines = [*timer_deadlines(state), *defragmentation_deadlines(state, status.defragmentation)]
     remaining = [time_until_second_refresh(state), *(deadline - observed.at for deadline in deadlines)]
-    for now in {observed.at, observed.server_time or observed.at}:
+    for now in {observed.at, observed.local_time or observed.at}:
         for certificate in status.certificates or ():
             remaining += [certificate.renewal_time - now, certificate.not_after - now]
     seconds = (duration.total_seconds() for duration in remaining)

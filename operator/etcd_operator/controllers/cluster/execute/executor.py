@@ -160,8 +160,6 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
         # Drain first, so that the verification below is still current when the request is sent.
         await executor.proxies.drain(executor.endpoints.get(step.member))
     endpoint = await _verified_endpoint(executor, step.via_member)
-    if not executor.kube.may_write():
-        raise LeadershipLost(f"{type(step).__name__} {step.member}")
     match step:
         case steps.AddMember():
             if step.cancel_downgrade_first:
@@ -180,7 +178,8 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
         case steps.CommitDatabase():
             await executor.etcd.commit(endpoint)
         case steps.ChangeAuth():
-            await _change_auth(executor, endpoint, step)
+            for change in step.changes:
+                await executor.etcd.change_auth(endpoint, change)
         case steps.FillLog():
             for _ in range(step.entries):
                 await executor.etcd.write_nothing(endpoint)
@@ -190,13 +189,6 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
             await executor.etcd.cancel_downgrade(endpoint)
         case _:
             assert_never(step)
-
-
-async def _change_auth(executor: Executor, endpoint: Endpoint, step: steps.ChangeAuth) -> None:
-    for change in step.changes:
-        if not executor.kube.may_write():
-            raise LeadershipLost(f"{change.action.value} {change.user}")
-        await executor.etcd.change_auth(endpoint, change)
 
 
 async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
@@ -273,11 +265,11 @@ def _check_ownership(desired: KubeObject, existing: KubeObject) -> None:
 def _signing_time(executor: Executor) -> datetime:
     """Return the earlier of the local and the API server's time, so that a new certificate is valid immediately."""
     now = executor.clock.now()
-    return min(now, executor.kube.server_time or now)
+    return min(now, executor.clock.local_now() or now)
 
 
-def _local_timestamp(executor: Executor) -> str:
-    """Return a timestamp from the local clock, which is also used later to calculate the Secret's age."""
+def _issued_at(executor: Executor) -> str:
+    """Return the time from which a Secret's age is calculated."""
     return executor.clock.now().isoformat(timespec="seconds")
 
 
@@ -307,7 +299,7 @@ async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
     else:
         ca_bundle = StoredCA(side=step.side, signer=new_ca)
     rotation = {rotate_annotation(step.side): step.rotation} if step.rotation else {}
-    manifest = secret(step.desired, name, ca_bundle.data, issued_at=_local_timestamp(executor), rotation=rotation)
+    manifest = secret(step.desired, name, ca_bundle.data, issued_at=_issued_at(executor), rotation=rotation)
     await _apply(executor, manifest, absent=True)
 
 
@@ -328,13 +320,13 @@ async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
         key_pem=step.previous.key_pem if step.previous else None,
     )
     data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.extra_data}
-    manifest = secret(step.desired, request.secret, data, issued_at=_local_timestamp(executor))
+    manifest = secret(step.desired, request.secret, data, issued_at=_issued_at(executor))
     await _apply(executor, manifest, absent=True)
 
 
 async def _store_request_keys(executor: Executor, step: steps.StoreRequestKeys) -> None:
     data = {name: key or generate_key() for name, key in step.keys.items()}
-    manifest = secret(step.desired, step.desired.names.request_keys, data, issued_at=_local_timestamp(executor))
+    manifest = secret(step.desired, step.desired.names.request_keys, data, issued_at=_issued_at(executor))
     await _apply(executor, manifest, absent=True)
 
 

@@ -117,7 +117,7 @@ class Observer:
         backup, backup_problem = await self._restores.resolve_backup(live.cluster)
         observed = Observation(
             at=now,
-            server_time=self._kube.server_time,
+            local_time=self._clock.local_now(),
             cluster=live.cluster,
             names=live.names,
             objects=live.objects,

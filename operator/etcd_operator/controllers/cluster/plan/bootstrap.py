@@ -138,7 +138,8 @@ def _restart_bootstrap(state: ClusterState, reason: str) -> Plan:
 def _has_election_timed_out(state: ClusterState) -> bool:
     latest: datetime | None = None
     for member in state.membership.members:
-        if member.running_since is None or member.report is None or member.report.leader_id:
+        started_at = member.started_at(state.observed.at)
+        if started_at is None or member.report is None or member.report.leader_id:
             return False
-        latest = max(latest or member.running_since, member.running_since)
+        latest = max(latest or started_at, started_at)
     return latest is not None and state.observed.at - latest > FIRST_ELECTION_TIMEOUT

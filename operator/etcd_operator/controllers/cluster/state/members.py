@@ -94,7 +94,12 @@ class MemberState:
 
     @property
     def running_since(self) -> datetime | None:
+        """When etcd started, on the clock of its node. This identifies the process. For durations, use `started_at`."""
         return _running_since(self.pod)
+
+    def started_at(self, now: datetime) -> datetime | None:
+        """Return when etcd started, or `None` if it is not running."""
+        return self.pod.plausible_time(self.running_since, now) if self.pod and self.running_since else None
 
     @property
     def is_defragmenting(self) -> bool:

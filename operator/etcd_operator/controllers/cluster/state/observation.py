@@ -212,8 +212,8 @@ class Observation:
     """One observation of a cluster. `answers` has the response or error of every member that could be queried."""
 
     at: datetime
-    #: The API server's time in its last response, or `None` if unknown.
-    server_time: datetime | None = None
+    #: The time on the operator's node, or `None` if `at` is from that clock. Only certificate rules use it.
+    local_time: datetime | None = None
     cluster: EtcdCluster
     names: Names
     objects: Objects

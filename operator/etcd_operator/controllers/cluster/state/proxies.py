@@ -91,5 +91,5 @@ def _has_had_backend(state: ClusterState) -> bool:
     if state.membership.fences:  # A migration's write block (`core.etcd.fence`) makes every member unready.
         return False
     pods = [member.pod for member in state.membership.members if member.pod and is_serving(member.pod)]
-    ready_times = (pod.condition("Ready").changed_at or pod.created_at for pod in pods)
+    ready_times = (pod.plausible_time(pod.condition("Ready").changed_at, state.observed.at) for pod in pods)
     return any(state.observed.at - since > PROXY_STARTUP_GRACE_PERIOD for since in ready_times)

@@ -45,7 +45,7 @@ def contains_foreign_ca(names: Names, ca: StoredCA) -> bool:
 
 def earliest_time(observed: Observation) -> datetime:
     """Return the earlier of the operator's and the API server's time, so that new certificates are valid at once."""
-    return min(observed.at, observed.server_time or observed.at)
+    return min(observed.at, observed.local_time or observed.at)
 
 
 def is_in_bundle(certificate: bytes, trusted: bytes) -> bool:

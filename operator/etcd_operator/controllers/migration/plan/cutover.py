@@ -99,7 +99,7 @@ def _plan_copying(observed: Observation) -> Plan:
             "Restoring",
             attempt=observed.attempt.model_copy(update={"fenced_revision": result.revision}),
             source=observed.source.model_copy(update=facts),
-            fenced_at=timestamp_or(result.fenced_at, observed.at),
+            fenced_at=pod.plausible_time(timestamp_or(result.fenced_at, observed.at), observed.at),
         )
     if pod.is_terminating:
         return abort(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} was deleted.")

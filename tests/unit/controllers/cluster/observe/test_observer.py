@@ -28,8 +28,6 @@ async def read_objects(observer: Observer, kube: Any) -> ObservedObjects:
 class RacingApi:
     """A fake API server whose StatefulSet is deleted between the pod list and the StatefulSet list."""
 
-    server_time = None
-
     def __init__(self, medium: str = "Disk") -> None:
         self.lists_of_pods = 0
         self.medium = medium

@@ -234,6 +234,17 @@ def test_leaderless_bootstrap_restarts_after_timeout() -> None:
     assert plan_for(stuck(31)).rule == "restart_stuck_bootstrap"
 
 
+@pytest.mark.parametrize(
+    ("node_offset_days", "age_seconds", "rule"), [(-3, 5, "wait_for_bootstrap"), (3, 31, "restart_stuck_bootstrap")]
+)
+def test_bootstrap_timeout_ignores_wrong_node_clocks(node_offset_days: int, age_seconds: int, rule: str) -> None:
+    observed, created_at = stuck(0), NOW - timedelta(seconds=age_seconds)
+    state = {"running": {"startedAt": (created_at + timedelta(days=node_offset_days)).isoformat()}}
+    for member in observed.answers:
+        observed = with_pod(observed, member, state=state, created=created_at.isoformat())
+    assert plan_for(observed).rule == rule
+
+
 def test_bootstrap_timeout_counts_from_last_member_start() -> None:
     started = (NOW - timedelta(seconds=5)).isoformat()
     observed = with_pod(stuck(300), "a-1", state={"running": {"startedAt": started}})

@@ -90,7 +90,8 @@ def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | N
     period, grace_period = unhealthy_period(state, member), state.observed.cluster.spec.healing.grace_period
     if period is None or grace_period is None or not state.membership.confirmed:
         return None
-    started_at = member.running_since if choose_remediation(state, member) is Remediation.RESTART else None
+    is_restart = choose_remediation(state, member) is Remediation.RESTART
+    started_at = member.started_at(state.observed.at) if is_restart else None
     return max(period.since, started_at or period.since) + grace_period
 
 

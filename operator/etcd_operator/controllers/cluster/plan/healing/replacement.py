@@ -85,7 +85,8 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
 
 
 def _has_just_started(state: ClusterState, member: MemberState) -> bool:
-    return member.running_since is not None and state.observed.at - member.running_since < STARTUP_GRACE_PERIOD
+    started_at = member.started_at(state.observed.at)
+    return started_at is not None and state.observed.at - started_at < STARTUP_GRACE_PERIOD
 
 
 def _is_due(state: ClusterState, member: MemberState, remediation: Remediation) -> bool:

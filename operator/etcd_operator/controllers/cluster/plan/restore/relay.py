@@ -62,7 +62,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:
     if restore is None or restore.phase != "Staging" or task_of(pod, Purpose.RELAY) != restore.directory_id:
         return "The relay is no longer needed."
     ended = pod.is_finished  # After an eviction or a node shutdown.
-    if pod.is_terminating or (ended and state.observed.at >= next_retry_time(pod, restore)):
+    if pod.is_terminating or (ended and state.observed.at >= next_retry_time(pod, restore, state.observed.at)):
         return "The relay has stopped and will be recreated."
     if _is_node_unreachable(pod, state.observed.at):
         return f"Node {pod.node} is unreachable."
@@ -74,7 +74,7 @@ def _is_node_unreachable(pod: Pod, now: datetime) -> bool:
     """Whether the relay's node is lost. The pod has no readiness probe, so only a lost node makes it unready."""
     since = pod.condition("Ready").changed_at
     is_lost = pod.container(RELAY_CONTAINER).started and not is_serving(pod, RELAY_CONTAINER)
-    return is_lost and since is not None and now - since > RELAY_NODE_TIMEOUT
+    return is_lost and since is not None and now - pod.plausible_time(since, now) > RELAY_NODE_TIMEOUT
 
 
 def _needs_download(state: ClusterState, volume: StagingVolume) -> bool:

@@ -322,10 +322,10 @@ def describe_cutover_blocker(state: ClusterState) -> str | None:
     return None
 
 
-def next_retry_time(pod: Pod, restore: Restore) -> datetime:
+def next_retry_time(pod: Pod, restore: Restore, now: datetime) -> datetime:
     """Return when a failed staging or relay pod may be replaced."""
     finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
-    last = max(filter(None, finish_times), default=pod.created_at)
+    last = pod.plausible_time(max(filter(None, finish_times), default=None), now)
     return last + min(
         max((last - datetime.fromisoformat(restore.since)) / 2, MIN_STAGING_RETRY_DELAY), MAX_STAGING_RETRY_DELAY
     )

@@ -105,7 +105,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> tuple[str | None, bool]:
         return f"Member {member} has moved to another node.", node_unavailable
     failed = has_failed(pod) or is_crash_looping(pod)
     can_retry = failed and not staging_volume_of(state, restore, member).permanent
-    if can_retry and state.observed.at >= next_retry_time(pod, restore):
+    if can_retry and state.observed.at >= next_retry_time(pod, restore, state.observed.at):
         return "Staging failed and will be retried.", False
     return None, False
 

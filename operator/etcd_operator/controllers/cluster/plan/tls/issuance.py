@@ -148,7 +148,7 @@ def _update_issuer_ca(observed: Observation, desired: DesiredCluster, current: S
 
 def _latest_time(observed: Observation) -> datetime:
     """Return the later of the operator's and the API server's time. A member's clock may be that far ahead."""
-    return max(observed.at, observed.server_time or observed.at)
+    return max(observed.at, observed.local_time or observed.at)
 
 
 def _replace_ca(observed: Observation, desired: DesiredCluster, expired: StoredCA, reason: str) -> tuple[Step, ...]:

@@ -79,7 +79,8 @@ def _is_retry_due(state: ClusterState, item: _Needed, live: KubeObject) -> bool:
     if item.problem is None or item.problem.transient:
         return False
     changes = [condition.changed_at for condition in live.conditions if condition.changed_at]
-    return state.observed.at - max([live.created_at, *changes]) >= RETRY_DELAY
+    now = state.observed.at
+    return now - live.plausible_time(max(changes, default=None), now) >= RETRY_DELAY
 
 
 def _needed_requests(state: ClusterState) -> list[_Needed]:

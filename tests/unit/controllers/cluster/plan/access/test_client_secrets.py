@@ -351,8 +351,6 @@ def test_operator_secret_names_are_not_client_secrets() -> None:
 class Recorder:
     """A fake API server that records writes, or raises `error`."""
 
-    server_time = None
-
     def __init__(self, error: KubeError | None = None) -> None:
         self.error = error
         self.applied: list[Manifest] = []

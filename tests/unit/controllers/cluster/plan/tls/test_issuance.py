@@ -113,12 +113,12 @@ def test_one_slow_clock_does_not_delay_renewal(ahead: timedelta) -> None:
     """Members check expiry against their own clocks."""
     observed = with_object(observation(), "secrets", leaf_secret(DESIRED, peer_leaf(DESIRED), days=85))
     behind = NOW - timedelta(days=40)
-    assert "leaf a-peer" in step_summaries(replace(observed, at=NOW - ahead, server_time=behind + ahead))
+    assert "leaf a-peer" in step_summaries(replace(observed, at=NOW - ahead, local_time=behind + ahead))
 
 
 def test_fast_clock_does_not_cause_renewal_loop() -> None:
     observed = with_object(observation(), "secrets", leaf_secret(DESIRED, peer_leaf(DESIRED), days=1))
-    assert step_summaries(replace(observed, at=LONG_AFTER, server_time=NOW)) == []
+    assert step_summaries(replace(observed, at=LONG_AFTER, local_time=NOW)) == []
 
 
 def test_extra_san_reissues_only_server_certificate() -> None:
@@ -266,7 +266,7 @@ def test_expired_foreign_ca_is_treated_as_drift() -> None:
 
 
 def test_ca_is_not_expired_until_api_server_clock_agrees() -> None:
-    assert step_summaries(replace(observation(), at=LONG_AFTER, server_time=NOW)) == []
+    assert step_summaries(replace(observation(), at=LONG_AFTER, local_time=NOW)) == []
 
 
 def test_expired_certificates_are_reissued_by_same_ca() -> None:
