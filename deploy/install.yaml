@@ -3041,9 +3041,9 @@ spec:
                         is then required.
 
 
-                        With an empty list, the operator creates no etcd user, and you can manage one with this
-                        name yourself. Removing read access causes a rolling restart, which ends the client''s open
-                        watches.'
+                        The certificate is issued after the operator has created the etcd user. With an empty list,
+                        the operator creates no user, and you can manage one with this name yourself. Removing read
+                        access causes a rolling restart, which ends the client''s open watches.'
                       items:
                         description: Access to all keys that start with a prefix.
                         properties:
@@ -5118,6 +5118,27 @@ spec:
                   maxLength: 512
                   type: string
                 maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              keyPrefixes:
+                description: Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot
+                  take over such a prefix.
+                items:
+                  description: The namespace whose ApiServerBindings may use a key prefix.
+                  properties:
+                    namespace:
+                      description: The namespace that used the prefix first, or to which it was handed over.
+                      maxLength: 512
+                      type: string
+                    prefix:
+                      description: Start of the keys.
+                      maxLength: 512
+                      type: string
+                  required:
+                  - prefix
+                  - namespace
+                  type: object
+                maxItems: 512
                 type: array
                 x-kubernetes-list-type: atomic
               leader:

@@ -54,7 +54,7 @@ def forward_auth_requests(world: World, etcd: LocalEtcd, monkeypatch: pytest.Mon
 
         return call
 
-    for method in ("auth_status", "user_names", "role_names", "user_roles", "role_permissions", "change_auth"):
+    for method in ("auth_status", "user_names", "role_names", "user_roles", "role_permissions", "change_auth", "count"):
         monkeypatch.setattr(ModelClient, method, forward(method))
 
 

@@ -74,11 +74,11 @@ class ModelClient:
         compacted = initial_revision if data.compacted else -1
         return KeyHash(revision=data.revision, hash=hash((data.diverged, *puts)), compact_revision=compacted)
 
-    async def count(self, endpoint: Endpoint, *, revision: int = 0, **_: float) -> tuple[int, int]:
+    async def count(self, endpoint: Endpoint, prefix: str = "", *, revision: int = 0, **_: float) -> tuple[int, int]:
         self._gate.check()
         data = self._reach_as_root(endpoint).data
         log = data.log[: (revision or data.revision) - data.revision_offset]
-        puts = [entry for _, entry in log if entry.startswith("put ")]
+        puts = [entry for _, entry in log if entry.startswith(f"put {prefix}")]
         return len(puts), data.revision
 
     async def member_add(

@@ -10,7 +10,7 @@ from itertools import pairwise
 from etcd_operator.clients.etcd.auth import read_each
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
-from etcd_operator.core.etcd.auth import ROLE_PREFIX, ROOT_ROLE, Permission
+from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, ROLE_PREFIX, ROOT_ROLE, Permission
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, hex_id
 
 #: As the start of a range, this is the lowest key. As the end of a range, it means that there is no upper limit.
@@ -85,7 +85,7 @@ async def read_accounts(client: EtcdClient, endpoint: Endpoint) -> Accounts:
 
     If the source is an EtcdCluster, the operator replaces its managed users and roles with those in the target's spec.
     """
-    role_names = await client.role_names(endpoint)
+    role_names = {role for role in await client.role_names(endpoint) if not role.startswith(OWNER_ROLE_PREFIX)}
     managed_roles = {role for role in role_names if role.startswith(ROLE_PREFIX)}
     managed_users = {role.removeprefix(ROLE_PREFIX) for role in managed_roles}
     user_names = await client.user_names(endpoint) - managed_users

@@ -158,8 +158,9 @@ class ClientAccess(ApiModel):
     permissions: Annotated[tuple[KeyPermission, ...], Field(max_length=16, json_schema_extra=_BY_PREFIX)] | None = None
     """Keys that the client may use while spec.accessControl.enabled is true. The field is then required.
 
-    With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Removing
-    read access causes a rolling restart, which ends the client's open watches.
+    The certificate is issued after the operator has created the etcd user. With an empty list, the operator creates no
+    user, and you can manage one with this name yourself. Removing read access causes a rolling restart, which ends the
+    client's open watches.
     """
 
 
@@ -196,6 +197,15 @@ class UserStatus(ApiModel):
     """
     message: LongText | None = None
     """Why the user is refused, or what its deletion waits for."""
+
+
+class PrefixOwner(ApiModel):
+    """The namespace whose ApiServerBindings may use a key prefix."""
+
+    prefix: ShortText
+    """Start of the keys."""
+    namespace: ShortText
+    """The namespace that used the prefix first, or to which it was handed over."""
 
 
 class AccessControlStatus(ApiModel):

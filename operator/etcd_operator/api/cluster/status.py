@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
-from etcd_operator.api.cluster.access import AccessControlStatus
+from etcd_operator.api.cluster.access import AccessControlStatus, PrefixOwner
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
@@ -207,6 +207,8 @@ class EtcdClusterStatus(ApiModel):
     """The client CA rotation that is in progress, if any. The Progressing condition reports what it waits for."""
     access_control: AccessControlStatus | None = None
     """State of etcd's users and roles. Omitted unless the operator manages them."""
+    key_prefixes: Annotated[tuple[PrefixOwner, ...], Truncated(512), Field(json_schema_extra=ATOMIC)] | None = None
+    """Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot take over such a prefix."""
     pending_changes: Annotated[tuple[LongText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Spec changes that are not applied yet, each with the reason."""
     operator_rollout: OperatorRollout | None = None

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from etcd_operator.clients.etcd import limits
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.core.etcd.auth import ROLE_PREFIX, AuthStatus, AuthStore, Permission, role_of
+from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, ROLE_PREFIX, AuthStatus, AuthStore, Permission, role_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import ROOT_USER, Endpoint
 
@@ -58,6 +58,7 @@ async def read_auth_store(
                 status=status,
                 users=await read_each(read_roles, sorted(users)),
                 roles=await read_each(read_permissions, sorted(marked)),
+                owner_roles=frozenset(role for role in roles if role.startswith(OWNER_ROLE_PREFIX)),
             )
     except TimeoutError:
         raise EtcdError(ErrorKind.TIMEOUT, "reading the users and roles timed out") from None

@@ -409,11 +409,18 @@ class EtcdClient:
         return Page(pairs=pairs, more=bool(response.more), revision=int(response.header.revision))
 
     async def count(
-        self, endpoint: Endpoint, *, revision: int = 0, serializable: bool = False, timeout: float = 10.0
+        self,
+        endpoint: Endpoint,
+        prefix: str = "",
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        timeout: float = 10.0,
     ) -> tuple[int, int]:
-        """Return the number of keys at `revision` (0 for the latest), and the current revision."""
+        """Return the number of keys under `prefix` at `revision` (0 for the latest), and the current revision."""
+        keys = Permission.for_prefix(prefix, Access.READ)
         request = rpc.RangeRequest(
-            key=b"\0", range_end=b"\0", count_only=True, revision=revision, serializable=serializable
+            key=keys.key, range_end=keys.range_end, count_only=True, revision=revision, serializable=serializable
         )
         response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
         return int(response.count), int(response.header.revision)

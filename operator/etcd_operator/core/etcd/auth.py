@@ -12,6 +12,8 @@ from enum import Enum, IntEnum
 from etcd_operator.core.etcd.model import ROOT_USER
 
 ROLE_PREFIX = "externaletcd.io/"
+#: Starts the name of a role that grants nothing, and only records which namespace owns a key prefix.
+OWNER_ROLE_PREFIX = "externaletcd.io:owner:"
 #: etcd's built-in role, which may do everything. It need not be created.
 ROOT_ROLE = "root"
 #: At the start of a range, this value is the lowest possible key. At the end of a range, it means no upper limit.
@@ -70,11 +72,13 @@ class AuthStore:
     Attributes:
         users: The roles of root, and of the existing users that the operator manages or is asked to manage.
         roles: The permissions of the operator's roles, by the name of their user.
+        owner_roles: The names of the roles that start with `OWNER_ROLE_PREFIX`.
     """
 
     status: AuthStatus
     users: Mapping[str, frozenset[str]] = field(default_factory=dict)
     roles: Mapping[str, frozenset[Permission]] = field(default_factory=dict)
+    owner_roles: frozenset[str] = frozenset()
 
 
 class Action(Enum):

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from etcd_operator.api.cluster.access import AccessControlSpec, AccessControlStatus, UserStatus
+from etcd_operator.api.cluster.access import AccessControlSpec, AccessControlStatus, PrefixOwner, UserStatus
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
@@ -86,6 +86,30 @@ def test_binding_waits_for_its_user_or_reports_the_refusal() -> None:
     assert reason(make_observation(cluster=confining(cluster()), client_secret_data={})) == "ClusterNotReady"
     refused = UserStatus(name=IDENTITY.user, state="Refused", message="Enable compaction.")
     assert reason(make_observation(cluster=confining(cluster(), refused), client_secret_data={})) == "AccessRefused"
+
+
+def test_refusal_is_reported_although_the_binding_has_a_certificate() -> None:
+    refused = UserStatus(name=IDENTITY.user, state="Refused", message="The keys belong to another namespace.")
+    assert reason(make_observation(cluster=confining(cluster(), refused))) == "AccessRefused"
+
+
+def owned(**prefixes: str) -> EtcdCluster:
+    """Return a cluster without access control in which these namespaces own prefixes."""
+    owners = tuple(PrefixOwner(prefix=prefix, namespace=namespace) for namespace, prefix in prefixes.items())
+    return cluster().model_copy(update={"status": cluster().status.model_copy(update={"key_prefixes": owners})})
+
+
+@pytest.mark.parametrize("prefix", ["/registry/", "/registry/secrets/", "/reg"])
+def test_prefix_of_another_namespace_requires_a_handover_even_without_access_control(prefix: str) -> None:
+    assert reason(make_observation(cluster=owned(red=prefix))) == "PrefixConflict"
+    assert not reason(make_observation(cluster=owned(red=prefix, ns="/registry/")))
+
+
+def test_older_binding_that_is_refused_does_not_displace_the_owner() -> None:
+    observed = make_observation(cluster=owned(ns="/registry/"))
+    waiting = replace(observed.binding_summary, namespace="blue", name="older", age=("", ""), target={"manual": {}})
+    assert not reason(replace(observed, other_bindings=(waiting,)))
+    assert reason(replace(observed, cluster=cluster(), other_bindings=(waiting,))) == "PrefixConflict"
 
 
 async def test_another_namespace_never_receives_the_root_certificate() -> None:

@@ -1830,7 +1830,7 @@ spec:
                         description: |-
                           Keys that the client may use while spec.accessControl.enabled is true. The field is then required.
 
-                          With an empty list, the operator creates no etcd user, and you can manage one with this name yourself. Removing read access causes a rolling restart, which ends the client's open watches.
+                          The certificate is issued after the operator has created the etcd user. With an empty list, the operator creates no user, and you can manage one with this name yourself. Removing read access causes a rolling restart, which ends the client's open watches.
                         type: array
                         maxItems: 16
                         x-kubernetes-list-map-keys:
@@ -3027,6 +3027,27 @@ spec:
                             description: Why the user is refused, or what its deletion waits for.
                             type: string
                             maxLength: 4096
+                keyPrefixes:
+                  description: Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot
+                    take over such a prefix.
+                  type: array
+                  maxItems: 512
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: The namespace whose ApiServerBindings may use a key prefix.
+                    type: object
+                    required:
+                      - prefix
+                      - namespace
+                    properties:
+                      prefix:
+                        description: Start of the keys.
+                        type: string
+                        maxLength: 512
+                      namespace:
+                        description: The namespace that used the prefix first, or to which it was handed over.
+                        type: string
+                        maxLength: 512
                 pendingChanges:
                   description: Spec changes that are not applied yet, each with the reason.
                   type: array

@@ -20,6 +20,7 @@ from etcd_operator.core.apiserver.etcd_checks import (
     unreachable_problem,
 )
 from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, overlaps
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.views import Pod
@@ -111,19 +112,19 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
     """Reject overlapping prefixes. Two API servers that write the same keys destroy each other's objects.
 
     A binding claims a prefix by publishing `status.arguments` before it changes anything. A binding whose API server
-    already uses the prefix keeps it. Any other binding yields to one that has a claim or is older.
+    already uses the prefix keeps it. Any other binding yields to one that has a claim, or that is older and could
+    get its prefix.
     """
     binding = observed.binding_summary
     if _is_using_prefix(observed):
         return None
     for other in observed.other_bindings:
         competes = other.cluster == binding.cluster and (binding.workload is None or other.workload != binding.workload)
-        has_precedence = other.has_claim or other.age < binding.age
-        if competes and has_precedence and _prefixes_overlap(other.prefix, binding.prefix):
-            remedy = (
-                "Recreate this binding with a spec.prefix that does not overlap. Otherwise, this binding takes over the"
-                " data under that prefix when the other binding is deleted."
-            )
+        has_precedence = other.has_claim or (other.age < binding.age and not _belongs_to_others(observed, other))
+        if competes and has_precedence and overlaps(_key_prefix(other), _key_prefix(binding)):
+            remedy = "Recreate this binding with a spec.prefix that does not overlap."
+            if other.namespace == binding.namespace:
+                remedy += " Otherwise, it takes over the data under that prefix when the other binding is deleted."
             if observed.binding.spec.migration:
                 remedy = "Migrate to an EtcdCluster that nothing else uses."
             return Problem(
@@ -131,6 +132,24 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
                 message=f"{_describe_prefix_use(binding, other)} of {cluster_name(observed)}. {remedy}",
             )
     return None
+
+
+def _check_prefix_owner(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    """Keep a binding from taking over the keys of another namespace, even if that namespace has no binding any more.
+
+    With access control, the EtcdCluster decides this, and refuses the binding's user.
+    """
+    binding = observed.binding_summary
+    if observed.is_confined or _is_using_prefix(observed) or not _belongs_to_others(observed, binding):
+        return None
+    return Problem(
+        reason=Reason.PREFIX_CONFLICT, message=describe_handover(BindingIdentity.of(observed.raw), *binding.cluster)
+    )
+
+
+def _belongs_to_others(observed: Observation, binding: BindingSummary) -> bool:
+    owners = observed.cluster.status.key_prefixes if observed.cluster else None
+    return belongs_to_others(owners or (), binding.namespace, _key_prefix(binding))
 
 
 def _check_unreadable_bindings(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
@@ -181,14 +200,16 @@ def holds_prefix_claim(observed: Observation) -> bool:
     return has_arguments and (unknown or any(observed.identity in node.owners for node in observed.nodes))
 
 
-def _prefixes_overlap(one: str, other: str) -> bool:
-    first, second = (f"{arguments.normalize_prefix(prefix).rstrip('/')}/" for prefix in (one, other))
-    return first.startswith(second) or second.startswith(first)
+def _key_prefix(binding: BindingSummary) -> str:
+    return f"{arguments.normalize_prefix(binding.prefix).rstrip('/')}/"
 
 
 def _check_user_exists(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    """Wait for the binding's own certificate, which the EtcdCluster issues after it has created the user."""
-    if not observed.is_confined or observed.cluster is None or observed.client_secret_data:
+    """Wait for the binding's own certificate, which the EtcdCluster issues after it has created the user.
+
+    A binding that has a certificate can still be refused, if restored data has the keys of another namespace.
+    """
+    if not observed.is_confined or observed.cluster is None:
         return None
     status, name = observed.cluster.status.access_control, BindingIdentity.of(observed.raw).user
     refused = (user for user in (status.users if status else ()) if user.state == "Refused")
@@ -196,6 +217,8 @@ def _check_user_exists(observed: Observation, desired: EtcdClientConfig | None) 
     if refusal:
         message = f"{cluster_name(observed)} creates no etcd user for this binding. {refusal}"
         return Problem(reason=Reason.ACCESS_REFUSED, message=message)
+    if observed.client_secret_data:
+        return None
     message = f"Waiting for {cluster_name(observed)} to create an etcd user and a certificate for this binding."
     return Problem(reason=Reason.CLUSTER_NOT_READY, message=message, transient=True)
 
@@ -362,6 +385,7 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     _check_cluster_exists,
     control_plane.check_target_reachable,
     _check_prefix_conflict,
+    _check_prefix_owner,
     control_plane.check_etcd_exposed,
     _check_user_exists,
     _check_cluster_ready,

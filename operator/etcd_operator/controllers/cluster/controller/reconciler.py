@@ -39,6 +39,7 @@ from etcd_operator.controllers.cluster.execute.executor import (
     execute_steps,
 )
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
+from etcd_operator.controllers.cluster.observe.auth import tracks_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
 from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
@@ -518,7 +519,7 @@ def _dependencies(live: ObservedObjects, observed: Observation) -> Iterable[Key]
         yield Key("EtcdBackup", live.names.namespace, backup)
     if observed.consumers is not None:
         yield from (Key("EtcdBackup", live.names.namespace, name) for name in observed.consumers.backups)
-    if live.cluster.spec.access_control.enabled or observed.consumers is not None:
+    if tracks_bindings(live.cluster) or observed.consumers is not None:
         yield from map(_any_binding, binding_namespaces(live.raw))
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.controllers.cluster.observe import bindings
-from etcd_operator.controllers.cluster.observe.auth import AuthObserver, uses_access_control
+from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
 from etcd_operator.controllers.cluster.observe.backups import is_backup_running
 from etcd_operator.controllers.cluster.observe.consumers import read_consumers
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
@@ -143,7 +143,7 @@ class Observer:
             fresh_directory_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
-        if live.cluster.spec.access_control.enabled:
+        if tracks_bindings(live.cluster):
             allowed = await bindings.list_allowed_bindings(
                 self._cache, self._watch_namespaces, live.raw, refresh=refresh
             )
@@ -152,12 +152,14 @@ class Observer:
 
     async def _with_auth(self, live: ObservedObjects, observed: Observation) -> Observation:
         """Add etcd's users and roles if the operator manages them, or the error in reading them."""
-        if not uses_access_control(observed):
+        if not needs_auth_store(observed):
             return observed
+        endpoints = self.endpoints(live)
         try:
-            return replace(observed, auth=await self._auth.read(observed, self.endpoints(live)), auth_error=None)
+            observed = replace(observed, auth=await self._auth.read(observed, endpoints), auth_error=None)
         except EtcdError as error:
             return replace(observed, auth=None, auth_error=error)
+        return replace(observed, key_counts=await self._auth.count_keys(observed, endpoints))
 
     async def _with_hashes(self, live: ObservedObjects, observed: Observation) -> Observation:
         """Add the hashes that a corruption alarm or a restore needs, or etcd's refusal to compute them."""

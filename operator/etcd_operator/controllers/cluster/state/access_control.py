@@ -3,18 +3,24 @@
 With access control, each binding's API server gets an etcd user that can access only the binding's key prefix. A
 `BindingIdentity` describes that user, and a Secret holds the user's certificate. The Secret outlives the binding,
 because the API server keeps running and mounts it. The user exists for as long as the Secret exists and the binding's
-namespace may use the cluster.
+namespace may use the cluster and the prefix (see `prefix_owners`).
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess
-from etcd_operator.controllers.cluster.state.clients import clients_by_name
+from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess, PrefixOwner
+from etcd_operator.controllers.cluster.state.clients import clients_by_name, refused_clients
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.access import is_compaction_disabled, stored_identities
+from etcd_operator.controllers.cluster.state.desired.access import (
+    is_compaction_disabled,
+    is_operator_user,
+    stored_identities,
+)
+from etcd_operator.controllers.cluster.state.prefix_owners import owner_changes, prefix_owners
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, trusted_bundle
-from etcd_operator.core.apiserver.identity import BindingIdentity, is_binding_user
+from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, is_owner, overlaps
 from etcd_operator.core.etcd.auth import (
     Access,
     AuthChange,
@@ -27,7 +33,7 @@ from etcd_operator.core.etcd.auth import (
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.options import minor_number, version_number
 from etcd_operator.core.kube.names import SERVING_LABEL
-from etcd_operator.core.pki.inspection import ca_bundle_digest
+from etcd_operator.core.pki.inspection import PKIError, ca_bundle_digest, inspect
 from etcd_operator.core.problem import sentences
 
 #: Tenants can create any number of bindings. Each identity costs a Secret and an entry in the status.
@@ -66,16 +72,22 @@ def requested_users(state: ClusterState) -> list[User]:
     """Return all users that are requested, including the refused ones."""
     if not state.desired.wants_access_control:
         return []
+    return [*_client_users(state), *_binding_users(state)]
+
+
+def _client_users(state: ClusterState) -> list[User]:
+    refused = refused_clients(state)
     clients = (client for client in clients_by_name(state).values() if client.permissions)
-    return [*(_client_user(state, client) for client in clients), *_binding_users(state)]
+    return [_client_user(state, client, is_refused=client.name in refused) for client in clients]
 
 
-def _client_user(state: ClusterState, client: ClientAccess) -> User:
-    store, refusal = state.observed.auth, ""
-    if store is not None and client.name in store.users and not _is_owned(state, store, client.name):
+def _client_user(state: ClusterState, client: ClientAccess, *, is_refused: bool) -> User:
+    refusal = ""
+    if is_refused:
         refusal = (
-            f"The etcd user {client.name} exists, and the operator did not create it. Delete that user, or set the "
-            f"permissions of client {client.name} to [] to keep managing it yourself."
+            f"Client {client.name} gets no certificate, because the etcd user {client.name} exists and the operator "
+            "did not create it. Any earlier certificate with that name has the access of this user. Delete the user, "
+            "or set the client's permissions to [] to keep managing it yourself."
         )
     permissions = (Permission.for_prefix(item.prefix, _ACCESS[item.access]) for item in client.permissions or ())
     secret = state.desired.names.client_secret(client.name)
@@ -86,13 +98,19 @@ def _binding_users(state: ClusterState) -> Iterator[User]:
     """Yield the bindings' users: first those that have a Secret, then the others in their order of precedence."""
     bindings = state.observed.bindings
     existing = {binding.identity for binding in bindings or ()}
-    accepted = allowed_identities(state)
-    for identity in accepted:
-        yield _binding_user(state, identity, is_retained=bindings is not None and identity not in existing)
-    stored = set(accepted)
-    candidates = [binding for binding in bindings or () if binding.identity not in stored]
+    owners, stored = prefix_owners(state.observed), allowed_identities(state)
+    accepted = []
+    for identity in stored:
+        refusal = _ownership_refusal(state, owners, identity, has_claim=True)
+        if not refusal:
+            accepted.append(identity)
+        is_retained = bindings is not None and identity not in existing
+        yield _binding_user(state, identity, is_retained=is_retained, refusal=refusal)
+    new = existing.difference(stored)
+    candidates = [binding for binding in bindings or () if binding.identity in new]
     for binding in candidates[:MAX_BINDING_USERS]:
         refusal = _binding_refusal(state, binding.identity, accepted, has_claim=binding.has_claim)
+        refusal = refusal or _ownership_refusal(state, owners, binding.identity, has_claim=binding.has_claim)
         if not refusal:
             accepted.append(binding.identity)
         yield _binding_user(state, binding.identity, refusal=refusal)
@@ -135,12 +153,52 @@ def _binding_refusal(
     taken = [other.key_prefix for other in accepted if other.namespace != identity.namespace]
     if identity.namespace != state.desired.names.namespace and not has_claim:
         taken += _prefixes_of_clients(state)
-    if any(prefix.startswith(identity.key_prefix) or identity.key_prefix.startswith(prefix) for prefix in taken):
+    if any(overlaps(prefix, identity.key_prefix) for prefix in taken):
         return (
             f"Another etcd user has keys that overlap with the prefix {identity.prefix}. Recreate the binding with "
-            "another spec.prefix, or ask the owner of the EtcdCluster to remove that user."
+            "another spec.prefix."
         )
     return ""
+
+
+def _ownership_refusal(
+    state: ClusterState, owners: Sequence[PrefixOwner], identity: BindingIdentity, *, has_claim: bool
+) -> str:
+    """Return why the binding's namespace cannot own its prefix, or "" if it does or can.
+
+    Keys without a recorded owner belong to the cluster's namespace, unless the binding can already use them.
+    """
+    observed, namespace, prefix = state.observed, identity.namespace, identity.key_prefix
+    if not belongs_to_others(owners, namespace, prefix):
+        is_entitled = namespace == observed.names.namespace or is_owner(owners, namespace, prefix)
+        if is_entitled or _has_access(state, identity, has_claim=has_claim) or observed.key_counts.get(prefix) == 0:
+            return ""
+        if prefix not in observed.key_counts:
+            return f"The operator has not been able to check yet whether the prefix {identity.prefix} is unused."
+    return describe_handover(identity, observed.names.namespace, observed.names.name)
+
+
+def _has_access(state: ClusterState, identity: BindingIdentity, *, has_claim: bool) -> bool:
+    """Whether the binding's API server may already use its prefix: as its own user, or still as root."""
+    store = state.observed.auth
+    if store is None:
+        return True  # No user is created or deleted until etcd can be read.
+    is_enforced = state.desired.is_closed_to_clients or (state.desired.access is not None and store.status.enabled)
+    return identity.user in store.users or (has_claim and not is_enforced)
+
+
+def pending_owner_changes(state: ClusterState) -> list[AuthChange]:
+    """Return the requests that record the owners of prefixes. Without access control, nothing waits for them."""
+    observed = state.observed
+    if not state.desired.wants_access_control:
+        claims = [binding.identity for binding in observed.bindings or () if binding.has_claim]
+        return owner_changes(observed, claims[:MAX_BINDING_USERS], ())
+    users = [user.identity for user in _binding_users(state) if user.identity and not user.refusal]
+    # Recording the refused prefixes keeps them refused if their keys are deleted or access control is disabled.
+    reserved = [prefix for prefix, count in observed.key_counts.items() if count]
+    if observed.cluster.spec.access.binding_namespaces:
+        reserved += _prefixes_of_clients(state)
+    return owner_changes(observed, users, reserved)
 
 
 def _prefixes_of_clients(state: ClusterState) -> list[str]:
@@ -152,19 +210,9 @@ def _prefixes_of_clients(state: ClusterState) -> list[str]:
     ]
 
 
-def _is_owned(state: ClusterState, store: AuthStore, user: str) -> bool:
-    """Whether the operator created this etcd user.
-
-    The operator gives each of its users a dedicated role (see `role_of`), which also identifies the user in restored
-    data. The `AccessRecord` identifies the user after someone has deleted that role.
-    """
-    recorded = state.desired.access.clients if state.desired.access else ()
-    return user in store.roles or user in recorded or is_binding_user(user)
-
-
 def owned_users(state: ClusterState, store: AuthStore) -> set[str]:
     """Return the names of the operator's users for which etcd has the user or its role."""
-    return {user for user in (*store.users, *store.roles) if _is_owned(state, store, user)}
+    return {user for user in (*store.users, *store.roles) if is_operator_user(state.desired.access, store, user)}
 
 
 def pending_auth_changes(state: ClusterState, store: AuthStore) -> list[AuthChange]:
@@ -194,7 +242,33 @@ def identities_with_certificates(state: ClusterState) -> list[BindingIdentity]:
 
 
 def _is_usable(state: ClusterState, user: User) -> bool:
-    return _is_compacting(state) and not user.refusal and is_applied(state.observed.auth, user)
+    return _is_compacting(state) and _is_confined(state, user)
+
+
+def _is_confined(state: ClusterState, user: User) -> bool:
+    """Whether etcd is known to limit a certificate with the user's name to the user's permissions."""
+    store = state.observed.auth
+    return store is not None and store.status.enabled and not user.refusal and is_applied(store, user)
+
+
+def clients_with_certificates(state: ClusterState) -> list[ClientAccess]:
+    """Return the clients whose certificates may be issued or renewed now.
+
+    A certificate cannot be revoked, so the first one for a name waits until etcd confines that name. A renewal does
+    not depend on etcd, unless the client is known to be refused.
+    """
+    users = _client_users(state) if state.desired.wants_access_control else []
+    withheld = {
+        user.name for user in users if user.refusal or not (_is_confined(state, user) or _has_certificate(state, user))
+    }
+    return [client for name, client in clients_by_name(state).items() if name not in withheld]
+
+
+def _has_certificate(state: ClusterState, user: User) -> bool:
+    try:
+        return inspect(state.observed.objects.secret_data(user.secret).get("tls.crt", b"")).common_name == user.name
+    except PKIError:
+        return False
 
 
 def _is_compacting(state: ClusterState) -> bool:
@@ -221,7 +295,7 @@ def start_blocker(state: ClusterState) -> str | None:
 
 def _compaction_blocker(state: ClusterState) -> str | None:
     desired = state.desired
-    if not state.observed.bindings:
+    if not desired.wants_access_control or not state.observed.bindings:
         return None
     if is_compaction_disabled(state.observed.cluster.spec):
         return _COMPACTION_REFUSAL
@@ -237,7 +311,7 @@ def _compaction_blocker(state: ClusterState) -> str | None:
 def access_control_problem(state: ClusterState) -> str | None:
     """Describe what the owner of the cluster must change. A tenant's binding with a bad prefix is not included."""
     desired, error = state.desired, state.observed.auth_error
-    if not desired.bootstrapped:
+    if not desired.bootstrapped or not (desired.wants_access_control or desired.access):
         return None
     if desired.wants_access_control and desired.access is None and (blocker := start_blocker(state)):
         return sentences("Access control is not enabled.", blocker)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.access import is_operator_user
 from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation
 from etcd_operator.core.kube.names import (
     ACCEPTS_CLIENTS,
@@ -26,6 +27,18 @@ def clients_by_name(state: ClusterState) -> dict[str, ClientAccess]:
     return {client.name: client for client in state.observed.cluster.spec.clients} if state.desired.client_tls else {}
 
 
+def refused_clients(state: ClusterState) -> set[str]:
+    """Return the clients whose certificates would have the access of an etcd user that the operator did not create."""
+    store = state.observed.auth
+    if store is None or not state.desired.wants_access_control:
+        return set()
+    return {
+        name
+        for name, client in clients_by_name(state).items()
+        if client.permissions and name in store.users and not is_operator_user(state.desired.access, store, name)
+    }
+
+
 def copies_in_spec(cluster: EtcdCluster, names: Names) -> dict[NamespacedName, str]:
     """Return the client name for each copy that the spec lists."""
     return {
@@ -37,7 +50,9 @@ def copies_in_spec(cluster: EtcdCluster, names: Names) -> dict[NamespacedName, s
 
 
 def requested_copies(state: ClusterState) -> dict[NamespacedName, str]:
-    return copies_in_spec(state.observed.cluster, state.observed.names) if state.desired.client_tls else {}
+    clients = clients_by_name(state).keys() - refused_clients(state)
+    copies = copies_in_spec(state.observed.cluster, state.observed.names)
+    return {key: client for key, client in copies.items() if client in clients}
 
 
 def allowed_copies(state: ClusterState) -> dict[NamespacedName, str]:
@@ -64,7 +79,7 @@ def obsolete_copies(state: ClusterState) -> dict[NamespacedName, str]:
         if not is_own_copy(observed, live) or live.is_terminating or key in allowed:
             continue
         if key not in requested:
-            obsolete[key] = "It is no longer listed in spec.clients."
+            obsolete[key] = "It is no longer listed in spec.clients, or its client is refused."
         elif _rejects_copies(observed, key[0]):
             obsolete[key] = f"The namespace's label {ACCEPTS_CLIENTS} no longer allows the copy."
     return obsolete

@@ -267,12 +267,14 @@ class Observation:
     #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
     client_secrets: ObservedClientSecrets = field(default_factory=ObservedClientSecrets)
-    #: Read only for access control. Bindings with `has_claim` come first, and each group is sorted oldest first. `None`
-    #: if unknown.
+    #: Read only for access control or other namespaces. Bindings with `has_claim` come first, and each group is sorted
+    #: oldest first. `None` if unknown.
     bindings: tuple[ObservedBinding, ...] | None = ()
-    #: etcd's users and roles, or why they could not be read. Both are `None` without access control or a quorum.
+    #: etcd's users and roles, or why they could not be read. Both are `None` if not needed, or without a quorum.
     auth: AuthStore | None = None
     auth_error: EtcdError | None = None
+    #: With access control, the number of keys under each requested prefix that has no owner. Omitted if unknown.
+    key_counts: Mapping[str, int] = field(default_factory=dict)
     #: The image of `etcd_operator.agent`, or "" if it is unknown.
     agent_image: str = ""
     agent_pull_secrets: tuple[str, ...] = ()

@@ -63,7 +63,7 @@ def _user_status(state: ClusterState, user: User) -> UserStatus:
     return UserStatus(
         name=user.name,
         binding=user.identity.binding if user.identity else None,
-        secret_name=None if user.identity and user.refusal else user.secret,
+        secret_name=None if user.refusal and user.secret not in state.observed.objects.secrets else user.secret,
         state=_user_state(state, user),
         message=user.refusal or None,
     )

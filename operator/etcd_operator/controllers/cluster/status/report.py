@@ -30,6 +30,7 @@ from etcd_operator.controllers.cluster.state.external_addresses import external_
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, describe_defragmenting_member
+from etcd_operator.controllers.cluster.state.prefix_owners import prefix_owners
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.access_control import access_control_status
 from etcd_operator.controllers.cluster.status.available import available_condition
@@ -96,6 +97,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         certificates=_certificates(state) or None,
         client_ca_rotation=findings.client_ca_rotation,
         access_control=access_control_status(state),
+        key_prefixes=prefix_owners(observed) or None,
         pending_changes=pending_changes(state, findings),
         operator_rollout=operator_rollout,
         agent=_agent(state),

@@ -18,12 +18,14 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
 )
 from etcd_operator.controllers.cluster.plan.tls.issuance import correct_secret_metadata, leaf_certificate_steps
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, endpoint_data, named_client_leaf
+from etcd_operator.controllers.cluster.state.access_control import clients_with_certificates
 from etcd_operator.controllers.cluster.state.clients import (
     allowed_copies,
     clients_by_name,
     has_copies_finalizer,
     is_own_copy,
     obsolete_copies,
+    refused_clients,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
@@ -36,16 +38,20 @@ COPIED_SECRET_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoin
 
 
 def sync_client_secrets(state: ClusterState) -> Plan | None:
-    """Issue and renew client certificates in the cluster's namespace, and delete the Secrets of removed clients."""
+    """Issue and renew the client Secrets in the cluster's namespace, and delete those of removed or refused clients."""
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped:
         return None
-    clients = clients_by_name(state)
-    steps = [step for client in clients.values() for step in _client_secret_steps(state, client)]
+    clients, refused = clients_by_name(state), refused_clients(state)
+    steps = [step for client in clients_with_certificates(state) for step in _client_secret_steps(state, client)]
     for name, live in observed.objects.secrets.items():
         client = desired.names.client_of_secret(name)
-        if client is not None and client not in clients and is_owned(observed, live):
+        if client is None or not is_owned(observed, live):
+            continue
+        if client not in clients:
             steps.append(Delete.of(live, f"Client {client} is no longer listed in spec.clients."))
+        elif client in refused:
+            steps.append(Delete.of(live, f"Client {client} is refused, because another etcd user has its name."))
     return Plan.if_any(steps)
 
 

@@ -24,7 +24,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.access import stored_identities
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import signing_ca
-from etcd_operator.core.etcd.auth import Action, AuthChange, AuthStore
+from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, Action, AuthChange, AuthStore
 from etcd_operator.core.pki.inspection import ca_bundle_digest
 from etcd_operator.core.problem import list_names, sentences
 
@@ -55,6 +55,8 @@ def sync_access_control(state: ClusterState) -> Plan | None:
             return _record(state, shared, "Disabling access control.")
     if store is None:
         return None
+    if owners := access_control.pending_owner_changes(state):
+        return _send(state, owners)  # A binding gets its user only after its namespace owns the prefix.
     if record is None:
         return _start(state, store) if desired.wants_access_control else None
     changes = access_control.pending_auth_changes(state, store)
@@ -140,6 +142,8 @@ def _send(state: ClusterState, changes: Sequence[AuthChange]) -> Plan | None:
 
 def _describe(changes: Sequence[AuthChange]) -> str:
     actions = {change.action for change in changes}
+    if any(change.role.startswith(OWNER_ROLE_PREFIX) for change in changes):
+        return "Recording which namespaces own the key prefixes."
     deleted = {change.user for change in changes if change.action in (Action.DELETE_USER, Action.DELETE_ROLE)}
     created = {change.user for change in changes if change.action is Action.ADD_USER}
     updated = {change.user for change in changes if change.user} - deleted - created

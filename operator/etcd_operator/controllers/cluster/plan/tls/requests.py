@@ -23,9 +23,11 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     tls_sides,
 )
 from etcd_operator.controllers.cluster.state import issuer
-from etcd_operator.controllers.cluster.state.access_control import identities_with_certificates
+from etcd_operator.controllers.cluster.state.access_control import (
+    clients_with_certificates,
+    identities_with_certificates,
+)
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, StoredCA
-from etcd_operator.controllers.cluster.state.clients import clients_by_name
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import signing_ca
@@ -115,7 +117,7 @@ def _leaves(state: ClusterState, side: Side) -> list[LeafRequest]:
     if side == "client" and desired.bootstrapped:
         leaves += [
             client_leaf(desired),
-            *(named_client_leaf(desired, item) for item in clients_by_name(state).values()),
+            *(named_client_leaf(desired, item) for item in clients_with_certificates(state)),
             *(binding_leaf(desired, identity) for identity in identities_with_certificates(state)),
         ]
     return [leaf for leaf in leaves if leaf.secret not in state.observed.client_secrets.name_conflicts]

@@ -3,7 +3,8 @@
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.records import AccessRecord
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.apiserver.identity import BindingIdentity, is_binding_user
+from etcd_operator.core.etcd.auth import AuthStore
 
 
 def initial_access_record(observed: Observation, running_spec: EtcdClusterSpec) -> AccessRecord | None:
@@ -21,6 +22,15 @@ def stored_identities(observed: Observation) -> list[BindingIdentity]:
         if name.startswith(names.binding_secret_prefix)
     )
     return sorted(filter(None, identities))
+
+
+def is_operator_user(record: AccessRecord | None, store: AuthStore, user: str) -> bool:
+    """Whether the operator created this etcd user.
+
+    The operator gives each of its users a dedicated role (see `role_of`), which also identifies the user in restored
+    data. The `AccessRecord` identifies the user after someone has deleted that role.
+    """
+    return user in store.roles or (record is not None and user in record.clients) or is_binding_user(user)
 
 
 def is_compaction_disabled(spec: EtcdClusterSpec) -> bool:

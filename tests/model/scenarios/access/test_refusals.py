@@ -1,0 +1,262 @@
+"""A refused binding or client gets no access, neither at once nor after the reason for the refusal has changed."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.etcd.auth import Action, AuthChange
+from etcd_operator.core.etcd.errors import error_from
+from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, Manifest
+from etcd_operator.core.pki.inspection import inspect
+from model.scenarios.access.test_access_control import (
+    TENANTS,
+    WEB,
+    add_foreign_user,
+    allows,
+    applied,
+    apply,
+    by_hand,
+    crash_after_each_write,
+    states,
+    status,
+)
+from model.scenarios.access.test_auth import commit, fail
+from model.scenarios.builders import condition, run, run_until
+from model.scenarios.builders_access import NAMES, bind, client, controlled
+from model.simulator.issuer import IssuerWorld
+from model.simulator.world import World
+from support.manifests import secret_data
+
+ONLY_BLUE = {"bindingNamespaces": ["blue"]}
+IN_USE = ["--etcd-prefix=/shared"]
+REPORTS = client("reports", "/public/", "Read")
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    created = IssuerWorld()
+    yield created
+    created.close()
+
+
+def owners(world: World) -> dict[str, str]:
+    assert world.cluster is not None
+    return {owner["prefix"]: owner["namespace"] for owner in world.cluster["status"].get("keyPrefixes", ())}
+
+
+def refusal(world: World, identity: BindingIdentity) -> str:
+    """Assert that the binding has no user, and return why."""
+    assert states(world)[identity.binding] == "Refused"
+    assert identity.user not in applied(world).users.users
+    return str(next(user["message"] for user in status(world)["users"] if user["name"] == identity.user))
+
+
+def hand_over(world: World, identity: BindingIdentity) -> None:
+    """Run the command with which the refusal ends."""
+    role = refusal(world, identity).partition("role add ")[2].rstrip("'.")
+    by_hand(world, AuthChange(Action.ADD_ROLE, role=role))
+    run_until(world, lambda: states(world)[identity.binding] == "Applied")
+
+
+def start_first_tenant(world: World, **fields: Any) -> BindingIdentity:
+    first = bind(world, "first", "/shared", "red", arguments=IN_USE)
+    apply(world, access=TENANTS, **fields)
+    commit(world, "put /shared/secrets/a")
+    return first
+
+
+# Bindings
+
+
+@pytest.mark.parametrize("prefix", ["/shared", "/shared/secrets"])
+def test_waiting_binding_does_not_inherit_the_keys_of_a_removed_namespace(world: World, prefix: str) -> None:
+    start_first_tenant(world)
+    second = bind(world, "second", prefix, "blue")
+    world.settle()
+    world.apply(controlled(access=ONLY_BLUE))
+    crash_after_each_write(world)
+    assert "red" not in refusal(world, second).replace("shared", "")
+    assert world.store.get("Secret", second.secret_name(NAMES)) is None
+    world.settle()
+    assert run(world, 20) == []
+
+
+@pytest.mark.parametrize("namespace", ["blue", "ns"])
+@pytest.mark.parametrize("change", ["revoked", "recreated", "disabled"])
+def test_prefix_stays_with_its_namespace(world: World, change: str, namespace: str) -> None:
+    first = start_first_tenant(world)
+    second = bind(world, "second", "/shared", namespace)
+    world.delete("ApiServerBinding", "first")
+    world.delete("Secret", first.secret_name(NAMES))
+    if change == "recreated":
+        world.delete("EtcdCluster", "a")
+        world.settle()
+    if change == "disabled":
+        apply(world, access=TENANTS, enabled=False)
+        assert owners(world) == {"/shared/": "red"}
+    apply(world, access=TENANTS)
+    assert refusal(world, second)
+
+    again = bind(world, "another-name", "/shared", "red")
+    world.settle()
+    assert allows(world, again.user, "/shared/secrets/a")
+    assert refusal(world, second)
+
+
+def test_prefix_that_was_used_without_access_control_stays_with_its_namespace(world: World) -> None:
+    start_first_tenant(world, enabled=False)
+    assert (owners(world), status(world)) == ({"/shared/": "red"}, {})
+    world.delete("ApiServerBinding", "first")
+    second = bind(world, "second", "/shared", "blue", arguments=IN_USE)
+    again = bind(world, "again", "/shared", "red")
+    apply(world, access=TENANTS)
+    assert refusal(world, second)
+    assert allows(world, again.user, "/shared/secrets/a")
+
+
+def test_running_api_server_keeps_its_keys_when_access_control_is_enabled(world: World) -> None:
+    apply(world, enabled=False)
+    commit(world, "put /shared/secrets/a")
+    first = start_first_tenant(world)
+    assert allows(world, first.user, "/shared/secrets/a")
+
+
+def test_owner_hands_a_prefix_over_once(world: World) -> None:
+    first = start_first_tenant(world)
+    second = bind(world, "second", "/shared", "blue")
+    apply(world, access=ONLY_BLUE)
+    hand_over(world, second)
+    assert allows(world, second.user, "/shared/secrets/a")
+    assert owners(world) == {"/shared/": "blue"}
+
+    apply(world, access={"bindingNamespaces": ["red"]})
+    assert refusal(world, first)
+
+
+def test_restore_does_not_give_the_keys_of_the_former_tenant_to_the_next(world: World) -> None:
+    start_first_tenant(world)
+    world.back_up("old")
+    second = bind(world, "second", "/shared", "blue", arguments=IN_USE)
+    apply(world, access=ONLY_BLUE)
+    hand_over(world, second)
+    world.request_restore("one", "old")
+    world.settle()
+    assert world.restore["phase"] == "Completed"
+    assert refusal(world, second)
+
+
+def test_binding_keeps_its_prefix_after_the_restore_of_an_earlier_backup(world: World) -> None:
+    apply(world, access=TENANTS)
+    world.back_up("old")
+    first = start_first_tenant(world)
+    world.request_restore("one", "old")
+    world.settle()
+    assert allows(world, first.user, "/shared/secrets/a")
+
+
+def test_binding_does_not_inherit_the_prefix_of_a_removed_client(world: World) -> None:
+    """The prefix has no keys, but deleted ones can be read at earlier revisions."""
+    apply(world, WEB, access=TENANTS)
+    second = bind(world, "second", "/web", "blue")
+    apply(world, access=TENANTS)
+    assert refusal(world, second)
+
+
+def test_keys_of_an_unknown_writer_belong_to_the_namespace_of_the_cluster(world: World) -> None:
+    apply(world, access=TENANTS)
+    commit(world, "put /old/secrets/a")
+    commit(world, "put /own/secrets/a")
+    second, own = bind(world, "second", "/old", "blue"), bind(world, "own", "/own")
+    world.settle()
+    assert allows(world, own.user, "/own/secrets/a")
+    assert owners(world) == {"/old/": "ns", "/own/": "ns"}
+    hand_over(world, second)
+
+
+def test_prefix_whose_keys_cannot_be_counted_is_not_granted(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply(world, access=TENANTS)
+    fail(monkeypatch, "count", error_from("DEADLINE_EXCEEDED", ""))
+    second = bind(world, "second", "/new", "blue")
+    run(world, 10)
+    assert refusal(world, second)
+    monkeypatch.undo()
+    run_until(world, lambda: states(world)[second.binding] == "Applied")
+
+
+# Clients
+
+
+def allow_copies(world: World) -> Manifest:
+    """Return the client with a copy in another namespace."""
+    metadata = {"name": "apps", "labels": {ACCEPTS_CLIENTS: "ns"}}
+    world.store.create({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+    return {**REPORTS, "namespaces": ["apps"]}
+
+
+def secrets_of_reports(world: World) -> list[str]:
+    names = (secret["metadata"]["name"] for secret in world.store.all("Secret"))
+    return [name for name in names if name.endswith("-reports")]
+
+
+@pytest.mark.parametrize("tls", [{}, {"client": {"mode": "Issuer", "issuerRef": {"name": "corp"}}}], ids=str)
+def test_refused_client_gets_no_certificate(world: World, tls: Manifest) -> None:
+    def apply_clients(*clients: Manifest) -> None:
+        spec = controlled(*clients)
+        world.apply(spec.model_copy(update={"tls": spec.tls.model_validate(tls)}))
+
+    def check() -> None:
+        assert not secrets_of_reports(world)
+        assert not [item for item in world.store.all("CertificateRequest") if "reports" in item["metadata"]["name"]]
+
+    apply_clients()
+    world.settle()
+    add_foreign_user(world, "reports")
+    apply_clients(allow_copies(world))
+    for _ in range(15):
+        run(world, 1)
+        check()
+    assert states(world) == {"reports": "Refused"}
+
+    by_hand(world, AuthChange(Action.DELETE_USER, "reports"))
+    run_until(world, lambda: len(secrets_of_reports(world)) == 2)
+    assert not allows(world, "reports", "/own/a")
+
+
+def test_certificate_from_before_the_refusal_is_withdrawn_and_reported(world: World) -> None:
+    reports = allow_copies(world)
+    apply(world, {**reports, "permissions": []})
+    add_foreign_user(world, "reports")
+    assert len(secrets_of_reports(world)) == 2
+    apply(world, reports)
+    assert not secrets_of_reports(world)
+    assert "earlier certificate" in condition(world, "Ready")["message"]
+
+
+def test_no_name_is_certified_while_the_users_are_unknown(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply(world, WEB, {"name": "anonymous", "omitCommonName": True, "permissions": []})
+    fail(monkeypatch, "auth_status", error_from("DEADLINE_EXCEEDED", ""))
+    world.apply(controlled(WEB, REPORTS, client("anonymous")))
+    world.edit("Secret", "a-client-web", {"data": {"tls.key": ""}})
+    run(world, 15)
+    assert not secrets_of_reports(world)
+    assert inspect(secret_data(world.store.get("Secret", "a-client-anonymous"))["tls.crt"]).common_name == ""
+    assert secret_data(world.store.get("Secret", "a-client-web"))["tls.key"]
+
+
+@pytest.mark.parametrize("source", ["restore", "by hand"])
+def test_foreign_user_that_replaces_the_user_of_a_client_loses_its_roles(world: World, source: str) -> None:
+    apply(world)
+    add_foreign_user(world, "reports")
+    world.back_up("old")
+    by_hand(world, AuthChange(Action.DELETE_USER, "reports"))
+    apply(world, REPORTS)
+    if source == "restore":
+        world.request_restore("one", "old")
+    else:
+        by_hand(world, AuthChange(Action.GRANT_ROLE, "reports", "root"))
+        run(world, 30)
+    world.settle()
+    assert not allows(world, "reports", "/own/a")
+    assert allows(world, "reports", "/public/a")
