@@ -136,7 +136,7 @@ spec:
                   description: |-
                     Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
 
-                    After the switch, the API server sees only the objects in the EtcdCluster.
+                    After the switch, the API server sees only the objects in the EtcdCluster. This field does not allow an EtcdCluster that was created again with other data than the API server used in it.
                   type: boolean
                   default: false
                 allowHostCluster:
@@ -458,6 +458,11 @@ spec:
                 clusterUID:
                   description: UID of the target cluster's kube-system namespace, recorded on first use. No other
                     cluster can be bound.
+                  type: string
+                  maxLength: 512
+                etcdClusterID:
+                  description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
+                    and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
                   type: string
                   maxLength: 512
                 arguments:

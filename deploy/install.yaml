@@ -136,7 +136,8 @@ spec:
                   different objects.
 
 
-                  After the switch, the API server sees only the objects in the EtcdCluster.'
+                  After the switch, the API server sees only the objects in the EtcdCluster. This field does not
+                  allow an EtcdCluster that was created again with other data than the API server used in it.'
                 type: boolean
               agent:
                 description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
@@ -533,6 +534,11 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              etcdClusterID:
+                description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
+                  and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
+                maxLength: 512
+                type: string
               instances:
                 description: Status of each kube-apiserver pod.
                 items:
@@ -5455,7 +5461,8 @@ spec:
 
                   ID: the members switched to the data of this request. ID/rollback: the request was rolled back.
                   ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the
-                  cluster had this etcd cluster ID before. The list is also stored on the members'' PersistentVolumeClaims.'
+                  cluster had this etcd cluster ID before. ID/source: a backup of the etcd cluster with this ID
+                  was restored. The list is also stored on the members'' PersistentVolumeClaims.'
                 items:
                   maxLength: 512
                   type: string

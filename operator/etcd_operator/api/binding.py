@@ -205,7 +205,8 @@ class ApiServerBindingSpec(ApiModel):
     accept_different_data: bool = False
     """Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
 
-    After the switch, the API server sees only the objects in the EtcdCluster.
+    After the switch, the API server sees only the objects in the EtcdCluster. This field does not allow an EtcdCluster
+    that was created again with other data than the API server used in it.
     """
     allow_host_cluster: bool = False
     """Allow the target to be the API server that the operator itself depends on."""
@@ -298,6 +299,10 @@ class ApiServerBindingStatus(ApiModel):
     """Digest of the client certificate, recorded the last time that all control plane nodes were up to date."""
     cluster_uid: Annotated[ShortText | None, Field(alias="clusterUID")] = None
     """UID of the target cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
+    etcd_cluster_id: Annotated[ShortText | None, Field(alias="etcdClusterID")] = None
+    """ID of the etcd cluster that has the API server's data. It follows restores, recoveries and migrations. If the
+    EtcdCluster is created again with other data, the binding refuses it.
+    """
     arguments: Annotated[tuple[LongText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
     """Flags that configure kube-apiserver to use the EtcdCluster."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()

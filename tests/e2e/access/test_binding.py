@@ -345,3 +345,30 @@ def test_cross_namespace_binding_needs_permission_and_reverts_on_delete(hosted: 
         template = guest.deployment()["spec"]["template"]["spec"]
         assert {volume["name"] for volume in template["volumes"]} == {"keys", "certificates"}
     etcd.apply(proxy=PROXY, tls=TLS)
+
+
+@pytest.mark.slow
+def test_recreated_cluster_waits_for_consent_while_an_api_server_would_reconnect(installed: Cluster) -> None:
+    spec: Manifest = {"members": 1, "tls": {"client": {"mode": "Disabled"}}}
+    with fresh_namespace(installed) as namespace:
+        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
+        etcd.create(**spec)
+        server = HostedApiServer(cluster=installed, namespace=namespace)
+        installed.apply(*server.manifests(replicas=1))
+        binding = Binding(cluster=installed, namespace=namespace)
+        binding.apply(acceptDifferentData=True)
+        binding.wait_reason("Bound", "1 of 1 instances", timeout=ROLLOUT_TIMEOUT_SECONDS)
+        installed.delete("apiserverbindings", namespace, "hosted")
+        etcd.delete()
+        installed.kubectl("-n", namespace, "delete", "pvc", "--all")
+
+        etcd.apply(**spec)
+        binding.apply(acceptDifferentData=True)
+        consent = f"externaletcd.io/accept-data={etcd.get()['metadata']['uid']}"
+        etcd.wait_condition("does not start empty", consent)
+        binding.wait_reason("ClusterNotReady", consent)
+        assert not etcd.pods()
+
+        installed.kubectl("-n", namespace, "annotate", "etcd", "a", consent)
+        etcd.wait_available()
+        binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)

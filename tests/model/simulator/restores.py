@@ -37,6 +37,7 @@ class Backup:
     alarms: frozenset[Alarm] = frozenset()
     version: str = "3.7.3"
     size_bytes: int = 0
+    cluster_id: str = ""
 
 
 @dataclass
@@ -98,6 +99,7 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             return
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
         result |= {"etcd_version": backup.version, "snapshot_sha256": name, "auth_enabled": backup.auth_enabled}
+        result |= {"cluster_id": backup.cluster_id}
     else:
         source = _old_data(commands["source"], volume, etcd)
         if any(source is item for item in backups.unreadable_data):

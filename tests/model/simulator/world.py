@@ -147,7 +147,12 @@ class World:
         entries = [entry for _, entry in leader.data.log[: leader.data.commit] if entry.startswith("put ")]
         applied = leader.data.applied
         self.kubernetes.backups.by_name[name] = Backup(
-            tuple(entries), leader.data.revision, applied.auth_enabled, applied.users, alarms=applied.alarms
+            tuple(entries),
+            leader.data.revision,
+            applied.auth_enabled,
+            applied.users,
+            alarms=applied.alarms,
+            cluster_id=hex_id(leader.data.cluster_id),
         )
 
     def fence(self, member_id: int) -> None:

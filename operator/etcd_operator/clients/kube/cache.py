@@ -47,7 +47,13 @@ MAX_NAMESPACE_BYTES, MAX_TOTAL_BYTES = 48 * 1024**2, 128 * 1024**2
 #: How long a deletion is remembered. It must outlast any request, whose response could bring the object back.
 TOMBSTONE_SECONDS = 120.0
 #: The label combinations that `WatchCache.list` can select by.
-INDEXED_LABELS = ((CLUSTER_LABEL,), (SCHEDULE_LABEL,), (MIGRATION_LABEL,), (CLIENT_OF, PURPOSE_LABEL))
+INDEXED_LABELS = (
+    (CLUSTER_LABEL,),
+    (SCHEDULE_LABEL,),
+    (MIGRATION_LABEL,),
+    (CLIENT_OF, PURPOSE_LABEL),
+    (CLIENT_CLUSTER, CLIENT_NAMESPACE),
+)
 #: Bindings in more namespaces than this are read with one list of all namespaces.
 MAX_NAMESPACE_LISTS = 4
 #: A scan sends a GET for each object whose content is not cached. Above this many, it lists all objects instead.

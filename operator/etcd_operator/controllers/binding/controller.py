@@ -15,7 +15,7 @@ from etcd_operator.controllers.binding.execute import Executor, SecretConflictEr
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.observe.destinations import Destinations
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.plan import kubeadm, migration, rules
+from etcd_operator.controllers.binding.plan import kubeadm, migration, rules, served_data
 from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
 from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent, Wait
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
@@ -119,6 +119,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if memory.needs_live_read or "migration" in KubeObject(raw).spec:
             return None
         observed = await self._observer.observe(raw, self._clock.now(), refresh=False)
+        if served_data.record_to_write(observed):
+            return None
         desired = client_config.desired_client_config(observed)
         problem = rules.find_problem(observed, desired)
         if problem is None and (desired is None or not _has_nothing_to_write(observed, desired)):
@@ -132,14 +134,27 @@ class ApiServerBindingController(BaseController[BindingMemory]):
     async def sync(self, memory: BindingMemory, raw: Manifest) -> Result:
         observed = await self._observer.observe(raw, self._clock.now())
         desired = client_config.desired_client_config(observed)
+        rejection = None
+        try:
+            observed = await self._record_served_data(observed)
+        except (Forbidden, Invalid) as error:
+            rejection = _rejected(error)
         if observed.binding.spec.migration is not None:
             return await self._sync_migration(memory, observed, desired)
-        outcome: Outcome = rules.find_problem(observed, desired)
+        outcome: Outcome = rules.find_problem(observed, desired) or rejection
         memory.needs_live_read = outcome is None
         if outcome is None and desired is not None:
             outcome = await self._configure(memory, observed, desired)
             memory.needs_live_read = outcome is not None
         return await self._report(memory, observed, desired, outcome)
+
+    async def _record_served_data(self, observed: Observation, *, is_switching: bool = False) -> Observation:
+        """Update the record of the API server's data if necessary, and return the observation with that record."""
+        record = served_data.record_to_write(observed, is_switching=is_switching)
+        if record is None:
+            return observed
+        await self._executor.record_served_data(record)
+        return replace(observed, data_record=record)
 
     async def release(self, memory: BindingMemory) -> None:
         await self._control_planes.forget(memory.key.namespace, memory.key.name)
@@ -265,7 +280,11 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if observed.workload is None:
             is_published = observed.binding.status.arguments == desired.arguments
             probe_errors = {} if is_published else await self._observer.probe_endpoints(observed, desired)
-            return rules.find_etcd_problem(observed, probe_errors, None)
+            problem = rules.find_etcd_problem(observed, probe_errors, None)
+            if problem is None and observed.data_record is None:
+                await self._record_served_data(observed, is_switching=True)
+                return _CONTINUE
+            return problem
         patch = client_config.workload_patch(observed, desired)
         if patch is None:
             memory.last_location = _data_location(observed), self._clock.monotonic()
@@ -280,6 +299,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         skip_comparison = observed.binding.spec.accept_different_data or self._was_recently_bound(memory, observed)
         if problem is None and rules.needs_comparison(observed) and not skip_comparison:
             problem = rules.find_etcd_problem(observed, probe_errors, await self._compare(memory, observed, desired))
+        if problem is None:
+            await self._record_served_data(observed, is_switching=True)
         # Claim the prefix in the status first. The next reconcile checks for competing claims before it patches.
         if problem is None and observed.binding.status.arguments == desired.arguments:
             drifted_by = manager_of_arguments(observed) if is_drift else ""

@@ -10,6 +10,7 @@ from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgen
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM, agent_name, agent_pod, agent_secret
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, is_cross_namespace
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER, Manifest
@@ -70,6 +71,9 @@ class Executor:
         live = observed.secret_copy.raw if observed.secret_copy else None
         await self._kube.apply(with_secret_type(manifest, live))
         return True
+
+    async def record_served_data(self, served: ServedData) -> None:
+        await self._kube.apply(served.to_config_map())
 
     async def patch_workload(self, observed: Observation, patch: Manifest) -> None:
         """Patch the workload. Raises `Conflict` if it changed since it was read."""

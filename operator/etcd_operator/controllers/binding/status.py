@@ -18,6 +18,7 @@ from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
 from etcd_operator.controllers.binding.plan.rules import holds_prefix_claim
+from etcd_operator.controllers.binding.plan.served_data import check_same_data
 from etcd_operator.controllers.binding.state.client_config import (
     CA_DIGEST_ANNOTATION,
     EtcdClientConfig,
@@ -58,7 +59,7 @@ def _evaluate(
     if problem is not None:
         # With TargetConflict, the instances are bound by the other binding.
         is_bound = desired and total and ready == total and problem.reason != Reason.TARGET_CONFLICT
-        bound: Status = "True" if is_bound else "False"
+        bound: Status = "True" if is_bound and not check_same_data(observed, desired) else "False"
         phase: BindingPhase = "Pending" if problem.transient else "Degraded"
         return _Report(phase, "Unknown" if observed.unreachable else bound, problem.reason, problem.message)
     if observed.binding.spec.target.manual is not None:
@@ -180,6 +181,7 @@ def _status(
         ca_bundle_digest=desired.ca_digest if desired and report.bound == "True" else previous.ca_bundle_digest,
         certificate_digest=previous.certificate_digest,
         cluster_uid=_cluster_uid(observed, problem),
+        etcd_cluster_id=observed.served_data.cluster_id if observed.served_data else None,
         arguments=_arguments(observed, desired, problem),
         instances=pods,
         conditions=conditions(

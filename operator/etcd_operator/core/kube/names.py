@@ -55,6 +55,7 @@ KUBECTL_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 #: On an EtcdCluster: the restore request (`api.cluster.restore`).
 RESTORE = f"{GROUP}/restore"
 #: On an EtcdCluster: the etcd cluster ID whose data the user accepts although it differs from the requested backup.
+#: Or its UID, to accept other data than the API servers used (see `core.apiserver.served_data`).
 #: On an EtcdBackup: its etcd cluster ID, with which the user confirms that it supersedes the earlier backups.
 ACCEPT_DATA = f"{GROUP}/accept-data"
 #: On helper pods: the kind of work, and an identifier of the specific task. See `core.helper.pod.Purpose`.
@@ -129,6 +130,7 @@ ISSUED_AT = f"{GROUP}/issued-at"
 CONFIG_DIGEST = f"{GROUP}/config-digest"
 #: On cross-namespace copies of a client Secret: labels with the EtcdCluster's name and namespace, for lookup, and an
 #: annotation with its UID, the only proof of ownership. CLUSTER_LABEL would assign a copy to another EtcdCluster.
+#: The labels are also on the ConfigMaps of `core.apiserver.served_data`.
 CLIENT_CLUSTER = f"{GROUP}/client-cluster"
 CLIENT_NAMESPACE = f"{GROUP}/client-namespace"
 CLIENT_UID = f"{GROUP}/client-uid"

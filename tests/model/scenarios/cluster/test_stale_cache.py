@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.clients.kube.resources import APISERVERBINDINGS
 from etcd_operator.controllers.cluster.observe.namespace_index import MAX_INDEXED_OBJECTS
 from etcd_operator.runtime.controller import CONFLICT_RETRY_SECONDS
 from model.scenarios.builders import condition
@@ -51,12 +52,13 @@ def run_until_restart_is_next(world: World) -> None:
 
 
 def test_creation_reads_the_objects_only_twice(world: World) -> None:
+    world.operator.watches.start(APISERVERBINDINGS)
     reads = 0
     for _ in range(25):
         run(world, 1)
         reads += world.operator.kube.reads
     assert condition(world, "Ready")["status"] == "True"
-    assert reads == 10 + 3 + 10  # Before the first write, the members' claims, and before the bootstrap is recorded.
+    assert reads == 12 + 3 + 12  # Before the first write, the members' claims, and before the bootstrap is recorded.
 
 
 def test_conflict_with_a_new_claim_does_not_slow_down_the_creation(world: World) -> None:

@@ -19,6 +19,7 @@ from etcd_operator.controllers.binding.controller import ApiServerBindingControl
 from etcd_operator.controllers.binding.observe.observer import Observer
 from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.state import client_config
+from etcd_operator.core.apiserver.served_data import ApiServer
 from etcd_operator.core.kube.names import Manifest, object_labels
 from etcd_operator.runtime.controller import Key, Result
 from support.fakes.cache import sync_cache
@@ -33,6 +34,7 @@ VERSIONS = {
     "Deployment": "apps/v1",
     "StatefulSet": "apps/v1",
     "Secret": "v1",
+    "ConfigMap": "v1",
 }
 URL = "https://a.ns.svc:2379"
 ACCESS = {"ca.crt": b"ca", "tls.crt": b"cert", "tls.key": b"key"}
@@ -178,7 +180,8 @@ def test_status_is_written_before_single_workload_patch(
     kube.put(kind, "api", deployment("--v=2"))
     kube.put("ApiServerBinding", "b", binding(target={target: {"name": "api"}}))
     reconcile(8)
-    assert kube.writes == ["status b", f"patch {kind} api", "status b"]
+    record = ApiServer.of(kube.named("ApiServerBinding", "b")).record_name
+    assert kube.writes == [f"apply ConfigMap {record}", "status b", f"patch {kind} api", "status b", "status b"]
     assert [event.split(":")[0] for event in kube.events] == ["Checking", "Configured", "Bound"]
     assert arguments(kube, kind)[:2] == ["--v=2", f"--etcd-servers={URL}"]
     assert bound_reason(kube) == "Bound"

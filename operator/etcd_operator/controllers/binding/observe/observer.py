@@ -35,10 +35,11 @@ from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.apiserver.identity import client_secret_of
+from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.model import Comparison, TLSIdentity
 from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
-from etcd_operator.core.kube.views import Pod, Secret, Workload
+from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 
 #: Selects the host cluster's API server Service (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
@@ -95,12 +96,14 @@ class Observer:
         secret_copy = None
         if client_config.is_cross_namespace(base):
             secret_copy = await reader.get(SECRETS, namespace, client_config.secret_name(base))
+        record = await reader.get(CONFIGMAPS, namespace, ApiServer.of(raw).record_name)
         related = await self._list_related_bindings(base, cluster, refresh=refresh)
         return replace(
             base,
             cluster=EtcdCluster.model_validate(cluster),
             client_secret_data=Secret(access).data if access else {},
             secret_copy=Secret.optional(secret_copy),
+            data_record=ServedData.from_config_map(KubeObject(record)) if record else None,
             other_bindings=await self._find_competing_bindings(reader, base, cluster, related.items),
             unreadable_namespaces=frozenset(binding_namespaces(cluster)) & (related.oversized | related.forbidden),
             host_addresses=await self._host_addresses() if refresh else frozenset(),

@@ -6,7 +6,7 @@ Each problem tells the user what to change. If there is none, the API server can
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 
-from etcd_operator.controllers.binding.plan import control_plane
+from etcd_operator.controllers.binding.plan import control_plane, served_data
 from etcd_operator.controllers.binding.plan.control_plane import api_server_containers
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name
 from etcd_operator.controllers.binding.state import client_config
@@ -383,6 +383,7 @@ def contention_problem(observed: Observation, contender: str) -> Problem:
 _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], ...] = (
     _check_namespace_allowed,
     _check_cluster_exists,
+    served_data.check_same_data,
     control_plane.check_target_reachable,
     _check_prefix_conflict,
     _check_prefix_owner,

@@ -7,6 +7,7 @@ from datetime import datetime
 from etcd_operator.api.binding import ApiServerBinding, WorkloadTarget
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
 from etcd_operator.core.kube.names import MANAGER, Manifest, cluster_of_binding
 from etcd_operator.core.kube.views import Pod, Secret, Workload
@@ -138,6 +139,8 @@ class Observation:
     client_secret_data: Mapping[str, bytes] = field(default_factory=dict)
     #: The client Secret's copy in the binding's namespace, for a cross-namespace EtcdCluster.
     secret_copy: Secret | None = None
+    #: The content of the ConfigMap that records which data the API server uses, if it exists.
+    data_record: ServedData | None = None
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
     #: The namespaces that the EtcdCluster allows, but whose bindings could not be read into `other_bindings`.
@@ -163,6 +166,11 @@ class Observation:
     def target(self) -> WorkloadTarget | None:
         """The Deployment or StatefulSet reference, or None for other targets."""
         return self.binding.spec.target.deployment or self.binding.spec.target.stateful_set
+
+    @property
+    def served_data(self) -> ServedData | None:
+        """The data that the API server uses in the EtcdCluster. None before its first switch."""
+        return self.data_record or ServedData.from_status(self.raw)
 
     @property
     def is_confined(self) -> bool:

@@ -17,6 +17,7 @@ from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects, PreviousRead
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
+from etcd_operator.controllers.cluster.observe.served_data import read_api_server_uses
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_scheduling
@@ -114,6 +115,7 @@ class Observer:
             self._read_nodes(live),
             self._read_server_urls(live, refresh=refresh),
         )
+        uses = await read_api_server_uses(self._kube, self._cache, self._watch_namespaces, live, refresh=refresh)
         backup, backup_problem = await self._restores.resolve_backup(live.cluster)
         observed = Observation(
             at=now,
@@ -126,6 +128,7 @@ class Observer:
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,
             consumers=consumers,
+            api_server_uses=uses,
             warning_events=live.warning_events,
             placements=placements,
             cached_secrets=live.known_cas,

@@ -42,6 +42,8 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
     desired, members = state.desired, state.membership
     if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:
         return None
+    if state.observed.cluster.spec.bootstrap.from_ is not None:
+        return None  # The members started empty, but the user has asked for a backup since.
     published = {member.name for member in members.list.members if member.client_urls}
     if published != set(desired.members) or len(members.list.members) != len(desired.members):
         return None

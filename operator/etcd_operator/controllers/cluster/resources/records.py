@@ -197,6 +197,8 @@ class Restore:
     revision: int = 0
     latest_revision: int = 0
     keys: int | None = None
+    #: The ID of the etcd cluster that was backed up, or "" for a rollback or an imported snapshot.
+    source_cluster_id: str = ""
     problem: str = ""
     incompatible: bool = False
 

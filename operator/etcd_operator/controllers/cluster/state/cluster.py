@@ -41,6 +41,7 @@ UNPUBLISHED_REASONS = {
     Reason.COPIED_DATA,
     Reason.NAME_CONFLICT,
     Reason.RECORD_UNREADABLE,
+    Reason.UNEXPECTED_DATA,
 }
 
 

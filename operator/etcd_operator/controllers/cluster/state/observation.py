@@ -11,6 +11,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Handshake, KeyHash, MemberProbe
@@ -208,6 +209,24 @@ class ClusterConsumers:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class ApiServerUse:
+    """The data that an API server used in an EtcdCluster with this name. The workload is read if no binding exists."""
+
+    served: ServedData
+    has_binding: bool
+    workload: Workload | None = None
+    is_workload_gone: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ApiServerUses:
+    """The API servers in the allowed namespaces, and the namespaces whose records cannot be read."""
+
+    items: tuple[ApiServerUse, ...] = ()
+    unreadable_namespaces: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """One observation of a cluster. `answers` has the response or error of every member that could be queried."""
 
@@ -258,6 +277,8 @@ class Observation:
     outdated_bindings: tuple[str, ...] = ()
     #: Read only while `spec.hibernation` is Enabled and a member has a pod. `None` if unknown.
     consumers: ClusterConsumers | None = None
+    #: Read only until the status records the bootstrap, and not if the user has accepted other data.
+    api_server_uses: ApiServerUses = field(default_factory=ApiServerUses)
     #: The existing Secrets that `secretRef` or `caSecretRef` names.
     provided_ca_secrets: Mapping[Side, Secret] = field(default_factory=dict)
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)

@@ -1,4 +1,4 @@
-"""Finds problems that only a person can resolve: unreadable records, copied data and name conflicts.
+"""Finds problems that only a person can resolve: unreadable records, copied or unexpected data, name conflicts.
 
 A record is state that the operator stores in annotations (see `state.records`). Copied data means objects that were
 written for another cluster. These checks come before all planning, which assumes that the objects belong to this
@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, is_copy, member_ordinal
 from etcd_operator.controllers.cluster.state.records.cluster import find_cluster_record, record_objects
 from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_REMOVED, unreadable_keys
+from etcd_operator.controllers.cluster.state.served_data import describe_refused_start
 from etcd_operator.controllers.cluster.state.trust import contains_foreign_ca, trusted_bundle
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, KubeObject
@@ -50,6 +51,7 @@ def find_blocker(observed: Observation, desired: DesiredCluster) -> Blocker | No
         *_copied_records(observed),
         *_copied_cas(observed, desired),
         *_conflicts(observed, desired),
+        *_unexpected_data(observed, desired),
     )
     return max(blockers, key=lambda blocker: blocker.scope, default=None)
 
@@ -75,6 +77,11 @@ def _current_size(desired: DesiredCluster) -> int:
     """The highest member ordinal plus one. It includes stopped members, and the members of a restore in progress."""
     members = (*desired.members, *(desired.restore.members if desired.restore else ()))
     return max((desired.names.ordinal(member) or 0 for member in members), default=-1) + 1
+
+
+def _unexpected_data(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
+    if message := describe_refused_start(observed, desired):
+        yield Blocker(reason=Reason.UNEXPECTED_DATA, message=message, scope=Scope.EVERYTHING)
 
 
 def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:

@@ -55,6 +55,8 @@ def _before_bootstrap(state: ClusterState, findings: Findings, rejection: Proble
     if state.desired.awaits_backup:
         if findings.restore_rejection:
             return _degraded(Reason.RESTORE_REJECTED, findings.restore_rejection)
+        if findings.unexpected_data:
+            return _degraded(Reason.UNEXPECTED_DATA, findings.unexpected_data)
         backup_problem = state.observed.backup_problem
         if backup_problem and not backup_problem.transient:
             return _degraded(Reason.BACKUP_UNAVAILABLE, backup_problem.message)

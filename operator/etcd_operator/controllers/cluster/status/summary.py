@@ -74,7 +74,7 @@ def _summarize_outage(available: ConditionState, progressing: ConditionState, de
         return "Paused", progressing
     if _is_blocked(progressing):
         return "Blocked", progressing
-    if degraded.reason == Reason.BACKUP_UNAVAILABLE:
+    if degraded.reason in (Reason.BACKUP_UNAVAILABLE, Reason.UNEXPECTED_DATA):
         return "Blocked", degraded
     return phase, progressing if progressing.reason == Reason.RESTORING else available
 

@@ -105,7 +105,8 @@ class NodePortApi(RacingApi):
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Manifest | None:
         result = await super().get(resource, namespace, name)
-        return result and {**result, "spec": {"access": {"memberExposure": self.access}}}
+        status = {"bootstrap": {"clusterID": "1", "id": "i"}}
+        return result and {**result, "spec": {"access": {"memberExposure": self.access}}, "status": status}
 
     async def list(self, resource: Resource, namespace: str | None, **selected: Any) -> list[Manifest]:
         self.asked.append(resource.kind)

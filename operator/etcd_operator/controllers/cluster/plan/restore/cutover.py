@@ -35,7 +35,8 @@ from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgr
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
+from etcd_operator.core.backup.lineage import lineage
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, SOURCE_SUFFIX
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp
@@ -178,9 +179,11 @@ def _fences_to_disarm(desired: DesiredCluster, restore: Restore) -> tuple[str, .
 def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
     """Return the entries that switching to the restored data adds to the restore history."""
     desired = state.desired
-    if desired.bootstrapped:
-        return {restore.key, desired.cluster_id + REPLACED_SUFFIX}
     entries = {restore.key}
+    if restore.source_cluster_id not in ("", *lineage(desired.cluster_id, desired.restore_history)):
+        entries.add(restore.source_cluster_id + SOURCE_SUFFIX)
+    if desired.bootstrapped:
+        return entries | {desired.cluster_id + REPLACED_SUFFIX}
     if source := desired.spec.bootstrap.from_:
         entries.add(bootstrap_history_entry(source))
     if creator := state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE):

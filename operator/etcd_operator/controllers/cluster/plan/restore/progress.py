@@ -14,6 +14,7 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     describe_cutover_blocker,
     describe_missing_backup,
     describe_unconfirmed_fence,
+    describe_unrelated_backup,
     hash_restore_request,
     is_abandoned,
     is_bootstrap_backup_skipped,
@@ -62,6 +63,8 @@ def restore_refusal_message(state: ClusterState) -> str | None:
 def describe_unexpected_data(state: ClusterState) -> str | None:
     """Return why the data is not that of the requested backup, or `None` if it is or the user has accepted it."""
     desired = state.desired
+    if not desired.bootstrapped:
+        return describe_unrelated_backup(state)
     if state.observed.cluster.metadata.annotations.get(ACCEPT_DATA) == desired.cluster_id:
         return None
     accept = f"To keep the current data, annotate the EtcdCluster with {ACCEPT_DATA}={desired.cluster_id}."
@@ -170,6 +173,7 @@ def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestorePr
             f"Member {volume.member}: {volume.problem}" for volume in volumes if volume.pod and volume.problem
         )
         problem = describe_relay_problem(state) or describe_cutover_blocker(state) or next(pod_problems, None)
+        problem = describe_unrelated_backup(state) or problem
         if problem is None and all(volume.done for volume in volumes):
             problem = describe_unconfirmed_fence(state, restore)
     result = _build_progress(state, restore.id, "RollingBack" if restore.rollback else phase, message)

@@ -9,6 +9,7 @@ A fence is an etcd alarm that a migration raises to block writes, and lifting th
 
 import hashlib
 import json
+import re
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
@@ -24,6 +25,7 @@ from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUES
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
+from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
 from etcd_operator.core.etcd.fence import MAX_FENCES
@@ -49,6 +51,7 @@ class DownloadedBackup:
 
     The snapshot's revision is between `revision` and `latest_revision`, inclusive.
     `keys` is the key count at `revision`, or `None` if an imported snapshot has too many to count.
+    `cluster_id` is that of the etcd cluster that was backed up, or "" for an imported snapshot.
     """
 
     revision: int
@@ -57,6 +60,7 @@ class DownloadedBackup:
     version: str
     sha256: str
     is_auth_enabled: bool
+    cluster_id: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -322,6 +326,16 @@ def describe_cutover_blocker(state: ClusterState) -> str | None:
     return None
 
 
+def describe_unrelated_backup(state: ClusterState) -> str | None:
+    """Describe why a new cluster must not start from the backup that it has downloaded, or return `None`."""
+    restore = state.desired.restore
+    if restore is None or restore.phase != "Staging" or not state.desired.awaits_backup:
+        return None
+    backups = filter(None, (staging_volume_of(state, restore, member).backup for member in restore.members))
+    refusals = (describe_refused_backup(state.observed, backup.cluster_id) for backup in backups)
+    return next(filter(None, refusals), None)
+
+
 def next_retry_time(pod: Pod, restore: Restore, now: datetime) -> datetime:
     """Return when a failed staging or relay pod may be replaced."""
     finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
@@ -342,6 +356,7 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
     status = helper_status(pod, FETCH_CONTAINER)
     if not isinstance(status, Succeeded):
         return None
+    cluster_id = str(status.result.get("cluster_id"))
     try:
         return DownloadedBackup(
             revision=int(status.result["revision"]),
@@ -350,6 +365,7 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
             version=str(status.result["etcd_version"]),
             sha256=str(status.result["snapshot_sha256"]),
             is_auth_enabled=bool(status.result.get("auth_enabled")),
+            cluster_id=cluster_id if re.fullmatch("[0-9a-f]{1,16}", cluster_id) else "",
         )
     except (ValueError, KeyError, TypeError):
         return None

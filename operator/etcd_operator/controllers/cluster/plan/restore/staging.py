@@ -45,6 +45,7 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     describe_cutover_blocker,
     describe_missing_backup,
     describe_unconfirmed_fence,
+    describe_unrelated_backup,
     hash_restore_request,
     next_retry_time,
     pending_restore_request,
@@ -278,6 +279,8 @@ def _stage_volumes(state: ClusterState, restore: Restore, request: RestoreReques
     )
     if steps := reserved or _create_staging_pods(state, restore, request, volumes):
         return Plan(steps=steps, waiting=describe_staging(state, restore, volumes))
+    if unrelated := describe_unrelated_backup(state):
+        return Plan(waiting=unrelated)
     if describe_cutover_blocker(state) or not all(volume.done for volume in volumes):
         return Plan(waiting=describe_staging(state, restore, volumes))
     if unconfirmed := describe_unconfirmed_fence(state, restore):
@@ -395,6 +398,7 @@ def _begin_cutover(state: ClusterState, restore: Restore, volumes: list[StagingV
         revision=backup.revision if backup else (previous.revision_before if previous else 0),
         latest_revision=backup.latest_revision if backup else 0,
         keys=backup.keys if backup else None,
+        source_cluster_id=backup.cluster_id if backup else "",
     )
     stop = record_restore(desired, stopping, "All volumes are staged. Stopping the members.")
     checks = (check for member in state.membership.healthy for check in pod_checks(state, member))

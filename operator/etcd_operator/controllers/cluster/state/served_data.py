@@ -1,0 +1,106 @@
+"""Keeps a recreated cluster from starting with other data than the API servers of its predecessor used.
+
+With a provided CA, an issuer or without TLS, those API servers would reconnect by themselves, so it is not enough that
+their bindings refuse the cluster. `core.apiserver.served_data` explains the records.
+"""
+
+from collections.abc import Callable
+from urllib.parse import urlsplit
+
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses, Observation
+from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
+from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
+from etcd_operator.core.apiserver.served_data import ServedData, describe_consent
+from etcd_operator.core.backup.lineage import lineage
+from etcd_operator.core.kube.names import Names
+from etcd_operator.core.kube.views import Workload
+from etcd_operator.core.problem import list_names, sentences
+
+
+def describe_refused_start(observed: Observation, desired: DesiredCluster) -> str | None:
+    """Return why the cluster must not start empty or on its retained volumes, or `None` if it may."""
+    if observed.api_server_uses == ApiServerUses():
+        return None
+    if find_bootstrap_proof(observed).conflicts:
+        return None  # Conflicting records stop the cluster, and do not show which data it would start with.
+    if desired.bootstrapped and observed.stateful_set is not None and not is_leftover(observed, observed.stateful_set):
+        return None  # The members run already, or they start with a backup that was checked.
+    if unreadable := observed.api_server_uses.unreadable_namespaces:
+        return (
+            "The cluster does not start, because it cannot check whether an API server used an earlier EtcdCluster "
+            f"with this name. The ConfigMaps in namespace {list_names(unreadable)} are too large or forbidden. Delete "
+            "the large ones, grant the permission to list them, or remove the namespace from "
+            "spec.access.bindingNamespaces."
+        )
+    if desired.bootstrapped:
+        ancestors = lineage(desired.cluster_id, desired.restore_history)
+        return _describe_refusal(
+            observed,
+            f"The cluster does not start on its retained volumes, which have etcd cluster {desired.cluster_id}.",
+            # Volumes with a former ID are an old copy. Unlike a restore, they would take the revision back.
+            lambda served: served.is_ancestor_of(ancestors) and desired.cluster_id not in served.former_cluster_ids,
+        )
+    if observed.cluster.spec.bootstrap.from_ is not None:
+        return None  # `describe_refused_backup` decides when the backup has been read.
+    return _describe_refusal(observed, "The cluster does not start empty.", lambda served: False)
+
+
+def describe_refused_backup(observed: Observation, source_cluster_id: str) -> str | None:
+    """Return why a new cluster must not start from a backup of this etcd cluster ("" if unknown), or `None`."""
+    source = f"is from etcd cluster {source_cluster_id}" if source_cluster_id else "does not name its etcd cluster"
+    return _describe_refusal(
+        observed,
+        f"The cluster does not start from the backup, which {source}.",
+        lambda served: served.is_ancestor_of({source_cluster_id}),
+    )
+
+
+def _describe_refusal(observed: Observation, state: str, is_continued: Callable[[ServedData], bool]) -> str | None:
+    uses = observed.api_server_uses.items
+    refused = [use for use in uses if not is_continued(use.served) and _may_connect(use, observed.names)]
+    if not refused:
+        return None
+    cluster_ids = sorted({use.served.cluster_id for use in refused})
+    api_servers = sorted(_describe_api_server(use.served) for use in refused)
+    return sentences(
+        state,
+        f"An earlier EtcdCluster with this name had the data of {list_names(api_servers, limit=3)}, in etcd cluster "
+        f"{list_names(cluster_ids, limit=3)}.",
+        "Set spec.bootstrap.from to a backup of that data, or bring its volumes back.",
+        describe_consent(observed.cluster),
+    )
+
+
+def _describe_api_server(served: ServedData) -> str:
+    api_server = served.api_server
+    target = f"{api_server.kind.lower()}/{api_server.name}" if api_server.name else api_server.kind
+    return f"API server {target} in namespace {api_server.namespace}"
+
+
+def _may_connect(use: ApiServerUse, names: Names) -> bool:
+    """Whether the API server may connect, now or when it is scaled up. Only a workload can show that it will not."""
+    if use.is_workload_gone:
+        return False
+    return use.workload is None or not _has_moved(use.workload, use.served.api_server.container, names)
+
+
+def _has_moved(workload: Workload, container_name: str, names: Names) -> bool:
+    """Whether all pods of the workload name only etcd servers that cannot be this cluster."""
+    status = workload.status
+    is_observed = status.get("observedGeneration", 0) >= workload.metadata.get("generation", 0)
+    if not is_observed or status.get("updatedReplicas", 0) < status.get("replicas", 0):
+        return False
+    containers = (item for item in workload.template.spec["containers"] if item["name"] == container_name)
+    try:
+        servers, _ = servers_and_prefix(next(containers, {}))
+        hosts = [urlsplit(server).hostname or names.client_service for server in split_servers(servers)]
+    except (UnreadableArgumentsError, ValueError):
+        return False
+    return bool(hosts) and not any(_may_be_cluster(host, names) for host in hosts)
+
+
+def _may_be_cluster(host: str, names: Names) -> bool:
+    """Whether the host may be a Service or a member of the cluster. All their names begin with the cluster's name."""
+    first_label = host.partition(".")[0]
+    return first_label == names.name or first_label.startswith(f"{names.name}-")

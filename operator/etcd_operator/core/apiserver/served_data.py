@@ -1,0 +1,148 @@
+"""The record of which data an API server uses in an EtcdCluster.
+
+An EtcdCluster that is deleted and applied again has the same address, and can have the same CA, so its API servers may
+reconnect by themselves. The record lets both controllers recognize that it has other data: the ApiServerBinding does
+not configure the API server, and the EtcdCluster does not start.
+
+The record is a ConfigMap without an owner, because the API server outlives both objects. It is in the binding's
+namespace, so it survives the EtcdCluster's namespace, and counts only while the EtcdCluster allows that namespace.
+"""
+
+import hashlib
+from collections.abc import Set
+from dataclasses import astuple, dataclass
+from typing import Self
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX, PROGRAM
+from etcd_operator.core.kube.names import (
+    ACCEPT_DATA,
+    CLIENT_CLUSTER,
+    CLIENT_NAMESPACE,
+    MANAGED_BY_LABEL,
+    MANAGER,
+    Manifest,
+    cluster_of_binding,
+)
+from etcd_operator.core.kube.views import KubeObject
+
+#: Limits a value from the ConfigMap, which users can edit, before it appears in a message or a status.
+_MAX_VALUE_CHARS = 256
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ApiServer:
+    """Identifies the API server of a binding, whatever the binding's name and UID.
+
+    Attributes:
+        cluster: Namespace and name of the EtcdCluster.
+        kind: The field of the binding's `spec.target`, such as "statefulSet".
+        name: Name of the workload or the kubeconfig Secret, or "" for a manual target.
+    """
+
+    namespace: str
+    cluster: tuple[str, str]
+    kind: str
+    name: str
+    container: str
+    prefix: str
+
+    @classmethod
+    def of(cls, binding: Manifest) -> Self:
+        """Return the API server of a raw ApiServerBinding."""
+        spec = binding.get("spec") or {}
+        kind, target = next(iter((spec.get("target") or {"manual": {}}).items()))
+        return cls(
+            namespace=binding["metadata"]["namespace"],
+            cluster=cluster_of_binding(binding),
+            kind=kind,
+            name=(target.get("kubeconfigRef") or target).get("name", ""),
+            container=target.get("container", PROGRAM),
+            prefix=spec.get("prefix") or DEFAULT_PREFIX,
+        )
+
+    @property
+    def record_name(self) -> str:
+        """The name of the ConfigMap with its `ServedData`."""
+        return f"etcd-data-{hashlib.sha256(repr(astuple(self)).encode()).hexdigest()[:16]}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ServedData:
+    """The data that an API server uses.
+
+    Attributes:
+        cluster_id: The etcd cluster ID when the binding last looked. A damaged record matches no cluster.
+        former_cluster_ids: The IDs that this EtcdCluster had before. They do not include the source of the backup that
+            it was created from, or else a `spec.bootstrap.from` that stays in Git would reset the data unnoticed.
+    """
+
+    api_server: ApiServer
+    cluster_id: str
+    former_cluster_ids: frozenset[str] = frozenset()
+
+    @classmethod
+    def from_config_map(cls, config_map: KubeObject) -> Self:
+        data = config_map.raw.get("data") or {}
+
+        def value(key: str) -> str:
+            return str(data.get(key, ""))[:_MAX_VALUE_CHARS]
+
+        api_server = ApiServer(
+            namespace=config_map.namespace,
+            cluster=(config_map.labels.get(CLIENT_NAMESPACE, ""), config_map.labels.get(CLIENT_CLUSTER, "")),
+            kind=value("targetKind"),
+            name=value("targetName"),
+            container=value("container"),
+            prefix=value("prefix"),
+        )
+        return cls(
+            api_server=api_server,
+            cluster_id=value("clusterID") or "unknown",
+            former_cluster_ids=frozenset(str(data.get("formerClusterIDs", "")).split()),
+        )
+
+    @classmethod
+    def from_status(cls, binding: Manifest) -> Self | None:
+        """Return the copy in the status of a raw ApiServerBinding, which counts if the ConfigMap was deleted."""
+        cluster_id = (binding.get("status") or {}).get("etcdClusterID")
+        return cls(api_server=ApiServer.of(binding), cluster_id=cluster_id) if cluster_id else None
+
+    def to_config_map(self) -> Manifest:
+        api_server = self.api_server
+        labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(*api_server.cluster)}
+        return {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": api_server.record_name, "namespace": api_server.namespace, "labels": labels},
+            "data": {
+                "targetKind": api_server.kind,
+                "targetName": api_server.name,
+                "container": api_server.container,
+                "prefix": api_server.prefix,
+                "clusterID": self.cluster_id,
+                "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
+            },
+        }
+
+    def is_ancestor_of(self, lineage: Set[str]) -> bool:
+        """Whether data with this lineage (see `core.backup.lineage`) descends from the served data."""
+        return self.cluster_id in lineage or not self.former_cluster_ids.isdisjoint(lineage)
+
+
+def record_labels(namespace: str, cluster: str) -> dict[str, str]:
+    """Return the labels that select the records of an EtcdCluster."""
+    return {CLIENT_CLUSTER: cluster, CLIENT_NAMESPACE: namespace}
+
+
+def is_other_data_accepted(cluster: EtcdCluster) -> bool:
+    """Whether the user allows this EtcdCluster to serve other data than its predecessor of the same name did.
+
+    The consent names the UID, so a copy of it in Git does not cover the next recreation.
+    """
+    return cluster.metadata.annotations.get(ACCEPT_DATA) == cluster.metadata.uid
+
+
+def describe_consent(cluster: EtcdCluster) -> str:
+    """Tell the user how to satisfy `is_other_data_accepted`."""
+    return f"To give up that data, annotate the EtcdCluster with {ACCEPT_DATA}={cluster.metadata.uid}."
