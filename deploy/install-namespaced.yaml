@@ -231,6 +231,13 @@ rules:
   - patch
   - delete
 - apiGroups:
+  - apps
+  resources:
+  - replicasets
+  - controllerrevisions
+  verbs:
+  - list
+- apiGroups:
   - ''
   resources:
   - configmaps

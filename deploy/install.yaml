@@ -563,10 +563,14 @@ spec:
                       description: Whether the pod is ready.
                       type: boolean
                     since:
-                      description: Time since which the instance has used this value of --etcd-servers.
+                      description: Time at which the instance started with this value of --etcd-servers.
                       format: date-time
                       maxLength: 64
                       type: string
+                    verified:
+                      description: Whether the running process was seen using the EtcdCluster. A hosted API server
+                        must renew its lease there.
+                      type: boolean
                   required:
                   - name
                   - ready
@@ -669,6 +673,37 @@ spec:
                 enum:
                 - Retired
                 type: string
+              strayWrites:
+                description: Present if the API server ran on another etcd after it was bound. The binding is not
+                  ready until you acknowledge the incident.
+                properties:
+                  id:
+                    description: Value for the annotation externaletcd.io/acknowledge-stray-writes. It changes if
+                      the incident grows.
+                    maxLength: 512
+                    type: string
+                  locations:
+                    description: The key prefixes and etcd addresses that may have the writes.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  newestPodCreatedAt:
+                    description: Creation time of the newest pod that the incident covers.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  source:
+                    description: The last pod or workload revision that used one of the locations.
+                    maxLength: 512
+                    type: string
+                required:
+                - id
+                - locations
+                - source
+                type: object
               target:
                 description: Short name of the target, such as deployment/kube-apiserver.
                 maxLength: 512
@@ -7290,6 +7325,13 @@ rules:
   - create
   - patch
   - delete
+- apiGroups:
+  - apps
+  resources:
+  - replicasets
+  - controllerrevisions
+  verbs:
+  - list
 - apiGroups:
   - ''
   resources:

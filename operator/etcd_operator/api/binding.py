@@ -243,10 +243,25 @@ class InstanceStatus(ApiModel):
     """Whether the pod is ready."""
     bound: bool
     """Whether the instance runs with the desired arguments."""
+    verified: bool = False
+    """Whether the running process was seen using the EtcdCluster. A hosted API server must renew its lease there."""
     etcd_servers: LongText | None = None
     """Value of --etcd-servers that the instance runs with."""
     since: Time | None = None
-    """Time since which the instance has used this value of --etcd-servers."""
+    """Time at which the instance started with this value of --etcd-servers."""
+
+
+class StrayWrites(ApiModel):
+    """An incident in which the API server ran on another etcd or prefix, and may have accepted writes there."""
+
+    id: ShortText
+    """Value for the annotation externaletcd.io/acknowledge-stray-writes. It changes if the incident grows."""
+    locations: Annotated[tuple[ShortText, ...], Truncated(8), Field(json_schema_extra=ATOMIC)]
+    """The key prefixes and etcd addresses that may have the writes."""
+    source: ShortText
+    """The last pod or workload revision that used one of the locations."""
+    newest_pod_created_at: Time | None = None
+    """Creation time of the newest pod that the incident covers."""
 
 
 MigrationNodeState = Literal["Pending", "Waiting", "Switching", "Switched", "Failed"]
@@ -307,6 +322,10 @@ class ApiServerBindingStatus(ApiModel):
     """Flags that configure kube-apiserver to use the EtcdCluster."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
+    stray_writes: StrayWrites | None = None
+    """Present if the API server ran on another etcd after it was bound. The binding is not ready until you acknowledge
+    the incident.
+    """
     migration: BindingMigrationStatus | None = None
     """Progress of spec.migration. Omitted without it."""
     stacked_etcd: Literal["Retired"] | None = None

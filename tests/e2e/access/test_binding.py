@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from e2e.faults.test_recovery import suspend_operator
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace
 from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer, all_use_servers
 from e2e.framework.hosted_workload import run_workload
@@ -224,6 +225,35 @@ def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: HostedApiServ
         fields="involvedObject.kind=ApiServerBinding,reason=DriftCorrected",
         what="DriftCorrected event",
     )
+
+
+@pytest.mark.slow
+@pytest.mark.alone
+def test_rollout_to_another_prefix_during_an_operator_outage_is_reported(hosted: HostedApiServer) -> None:
+    cluster, binding, bound_arguments = hosted.cluster, binding_of(hosted), hosted.arguments()
+    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
+    with suspend_operator(cluster):
+        set_arguments(hosted, [*bound_arguments, "--etcd-prefix=/stray"])
+        cluster.wait_for(
+            lambda pods: "/stray" in json.dumps(list(pods.values())),
+            "pods",
+            hosted.namespace,
+            labels=LABELS,
+            what="a stray pod exists",
+        )
+        cluster.kubectl("-n", hosted.namespace, "rollout", "undo", f"deployment/{NAME}")
+        cluster.wait_for(
+            lambda pods: "/stray" not in json.dumps(list(pods.values())),
+            "pods",
+            hosted.namespace,
+            labels=LABELS,
+            what="the stray pod is gone",
+            timeout=ROLLOUT_TIMEOUT_SECONDS,
+        )
+    incident = binding.wait_reason("StrayWrites", "prefix /stray")["status"]["strayWrites"]["id"]
+    acknowledgement = f"externaletcd.io/acknowledge-stray-writes={incident}"
+    cluster.kubectl("-n", hosted.namespace, "annotate", "apibind/hosted", acknowledgement)
+    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
 
 
 def set_arguments(hosted: HostedApiServer, arguments: list[str]) -> None:

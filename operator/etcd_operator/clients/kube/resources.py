@@ -61,6 +61,8 @@ PDBS = Resource(group="policy", version="v1", plural="poddisruptionbudgets", kin
 NETWORKPOLICIES = Resource(group="networking.k8s.io", version="v1", plural="networkpolicies", kind="NetworkPolicy")
 ENDPOINTSLICES = Resource(group="discovery.k8s.io", version="v1", plural="endpointslices", kind="EndpointSlice")
 DEPLOYMENTS = Resource(group="apps", version="v1", plural="deployments", kind="Deployment")
+REPLICASETS = Resource(group="apps", version="v1", plural="replicasets", kind="ReplicaSet")
+CONTROLLERREVISIONS = Resource(group="apps", version="v1", plural="controllerrevisions", kind="ControllerRevision")
 JOBS = Resource(group="batch", version="v1", plural="jobs", kind="Job")
 STATEFULSETS = Resource(group="apps", version="v1", plural="statefulsets", kind="StatefulSet")
 CRDS = Resource(

@@ -14,8 +14,10 @@ from etcd_operator.clients.kube.metadata import ensure_finalizer
 from etcd_operator.controllers.binding.execute import Executor, SecretConflictError, is_secret_copy_current
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.observe.destinations import Destinations
+from etcd_operator.controllers.binding.observe.history import TemplateHistory
+from etcd_operator.controllers.binding.observe.leases import LeaseReader, LeaseWatch, ProcessKey
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.plan import kubeadm, migration, rules, served_data
+from etcd_operator.controllers.binding.plan import field_managers, kubeadm, migration, rules, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
 from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent, Wait
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
@@ -25,7 +27,7 @@ from etcd_operator.controllers.binding.plan.steady_state import is_steady
 from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
-from etcd_operator.controllers.binding.state.observation import Observation, manager_of_arguments
+from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.controllers.binding.status import build_migration_status, build_status, has_changed
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.reasons import Reason
@@ -87,6 +89,9 @@ class BindingMemory(Memory):
     forbidden_since: float | None = None
     #: Since when an agent or the API server of a migration has not responded.
     unresponsive_since: float | None = None
+    #: The API servers that have not renewed a lease in the EtcdCluster yet.
+    lease_watches: dict[ProcessKey, LeaseWatch] = field(default_factory=dict)
+    history: TemplateHistory = field(default_factory=TemplateHistory)
 
     def record_correction(self, node: str, actor: str, now: float) -> None:
         self.corrections.setdefault(node, deque(maxlen=MAX_DRIFT_CORRECTIONS)).append((now, actor))
@@ -103,6 +108,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         super().__init__(context)
         self._control_planes = ControlPlanes(context.kube, context.settings.kubeconfig_networks)
         domain = context.settings.cluster_domain or cluster_domain()
+        destinations = Destinations(context.kube, domain=domain, networks=context.settings.etcd_networks)
+        self._leases = LeaseReader(context.etcd, destinations, domain)
         self._observer = Observer(
             kube=context.kube,
             cache=context.cache,
@@ -110,7 +117,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             namespaces=context.settings.watch_namespaces,
             planes=self._control_planes,
             images=context.agent_image,
-            destinations=Destinations(context.kube, domain=domain, networks=context.settings.etcd_networks),
+            destinations=destinations,
         )
         self._executor = Executor(context.kube, self._control_planes, context.settings.agent_pull_secrets)
 
@@ -118,21 +125,21 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         """Finish without further reads if the binding is steady or blocked, and its status already says so."""
         if memory.needs_live_read or "migration" in KubeObject(raw).spec:
             return None
-        observed = await self._observer.observe(raw, self._clock.now(), refresh=False)
+        observed = await self._observe(memory, raw, refresh=False)
         if served_data.record_to_write(observed):
             return None
         desired = client_config.desired_client_config(observed)
         problem = rules.find_problem(observed, desired)
         if problem is None and (desired is None or not _has_nothing_to_write(observed, desired)):
             return None
-        if has_changed(build_status(observed, desired, problem), observed):
+        if has_changed(build_status(observed, desired, problem), observed) or _stray_record_patch(observed, problem):
             return None
         if problem is None and observed.workload is not None:
             memory.last_location = _data_location(observed), self._clock.monotonic()
         return await self._report(memory, observed, desired, problem)
 
     async def sync(self, memory: BindingMemory, raw: Manifest) -> Result:
-        observed = await self._observer.observe(raw, self._clock.now())
+        observed = await self._observe(memory, raw, refresh=True)
         desired = client_config.desired_client_config(observed)
         rejection = None
         try:
@@ -147,6 +154,13 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             outcome = await self._configure(memory, observed, desired)
             memory.needs_live_read = outcome is not None
         return await self._report(memory, observed, desired, outcome)
+
+    async def _observe(self, memory: BindingMemory, raw: Manifest, *, refresh: bool) -> Observation:
+        """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""
+        observed = await self._observer.observe(raw, self._clock.now(), refresh=refresh)
+        desired = client_config.desired_client_config(observed)
+        leases = await self._leases.read(observed, desired, memory.lease_watches, self._clock.monotonic())
+        return replace(observed, leases=leases, revisions=await memory.history.read(self._kube, observed))
 
     async def _record_served_data(self, observed: Observation, *, is_switching: bool = False) -> Observation:
         """Update the record of the API server's data if necessary, and return the observation with that record."""
@@ -241,18 +255,33 @@ class ApiServerBindingController(BaseController[BindingMemory]):
     async def _report(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, outcome: Outcome
     ) -> Result:
+        if patch := _stray_record_patch(observed, outcome):
+            try:
+                await self._executor.patch_record(observed, patch)
+            except (Forbidden, Invalid) as error:
+                outcome = outcome if isinstance(outcome, Problem) else _rejected(error)
         if isinstance(outcome, Wait):
             status = build_status(observed, desired, None, pending=outcome is _CONTINUE, note=outcome.message)
         else:
             status = build_status(observed, desired, outcome)
         await self._publish(memory, observed, status)
-        return self._next_poll(memory, observed, outcome, is_rolling_out=status.phase == "RollingOut")
+        # Stray writes keep the phase Degraded during a rollout, and a terminating pod can still turn out to be stray.
+        is_rolling_out = (
+            status.phase == "RollingOut"
+            or any(not (instance.bound and instance.verified) for instance in status.instances)
+            or any(pod.is_terminating for pod in observed.pods)
+        )
+        return self._next_poll(memory, observed, outcome, is_rolling_out=is_rolling_out)
 
     async def _publish(self, memory: BindingMemory, observed: Observation, status: ApiServerBindingStatus) -> None:
         reference = observed.binding.spec.cluster_ref
         self._set_dependencies(memory, Key("EtcdCluster", reference.namespace or memory.key.namespace, reference.name))
         before = observed.binding.status.conditions
         events = transition_events(before, status.conditions, "Bound", warning=status.phase == "Degraded")
+        incident = status.stray_writes
+        if incident and incident != observed.binding.status.stray_writes:
+            message = stray_writes.describe_incident(observed, incident)
+            events.insert(0, Event(type="Warning", reason=Reason.STRAY_WRITES, message=message))
         if status.stacked_etcd != observed.binding.status.stacked_etcd:
             message = "No node runs a stacked etcd any more. The data directories are kept."
             events.append(Event(type="Normal", reason="StackedEtcdRetired", message=message))
@@ -294,26 +323,31 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         )
         if is_drift and (contender := self._competing_writer(memory)):
             return rules.contention_problem(observed, contender)
+        may_switch_back = self._was_recently_bound(memory, observed) or stray_writes.may_switch_back(observed)
+        if not may_switch_back and (missing_consent := stray_writes.check_consent(observed)):
+            return missing_consent
         probe_errors = await self._observer.probe_endpoints(observed, desired)
         problem = rules.find_etcd_problem(observed, probe_errors, None)
-        skip_comparison = observed.binding.spec.accept_different_data or self._was_recently_bound(memory, observed)
+        skip_comparison = observed.binding.spec.accept_different_data or may_switch_back
         if problem is None and rules.needs_comparison(observed) and not skip_comparison:
             problem = rules.find_etcd_problem(observed, probe_errors, await self._compare(memory, observed, desired))
         if problem is None:
             await self._record_served_data(observed, is_switching=True)
         # Claim the prefix in the status first. The next reconcile checks for competing claims before it patches.
         if problem is None and observed.binding.status.arguments == desired.arguments:
-            drifted_by = manager_of_arguments(observed) if is_drift else ""
+            drifted_by = field_managers.manager_of_arguments(observed) if is_drift else ""
             await self._executor.patch_workload(observed, patch)
             memory.applied_digest = desired.digest
             self._record_workload_patch(memory, observed, desired, drifted_by)
+            if warning := field_managers.describe_takeover(observed, patch):
+                self._events.emit(observed.raw, "Warning", "ArgumentsShared", warning)
         return problem or _CONTINUE
 
     async def _configure_nodes(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig
     ) -> Outcome:
         """Run the next step for a kubeadm target. As for workloads, the status claims the prefix first."""
-        step = kubeadm.plan_node_step(observed, desired)
+        step = stray_writes.check_consent(observed) or kubeadm.plan_node_step(observed, desired)
         if isinstance(step, Problem | Wait):
             return step
         if step is None:
@@ -476,6 +510,12 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
 def _rejected(error: KubeError) -> Problem:
     return Problem(reason=Reason.REQUEST_REJECTED, message=f"Kubernetes rejected a write ({error.message}).")
+
+
+def _stray_record_patch(observed: Observation, outcome: Outcome) -> Manifest | None:
+    is_blocked = isinstance(outcome, Problem)
+    record = stray_writes.plan_record(observed, is_configured=outcome is None, is_blocked=is_blocked)
+    return stray_writes.record_patch(observed, record, is_blocked=is_blocked)
 
 
 def _is_claim_published(observed: Observation, desired: EtcdClientConfig) -> bool:

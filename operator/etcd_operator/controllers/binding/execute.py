@@ -75,6 +75,12 @@ class Executor:
     async def record_served_data(self, served: ServedData) -> None:
         await self._kube.apply(served.to_config_map())
 
+    async def patch_record(self, observed: Observation, patch: Manifest) -> None:
+        """Patch the ConfigMap with the API server's records. Raises `Conflict` if it changed since it was read."""
+        config_map = observed.record_config_map
+        assert config_map is not None
+        await self._kube.patch(CONFIGMAPS, config_map.namespace, config_map.name, patch, kind="merge")
+
     async def patch_workload(self, observed: Observation, patch: Manifest) -> None:
         """Patch the workload. Raises `Conflict` if it changed since it was read."""
         workload = observed.workload

@@ -4,8 +4,7 @@ A condition keeps its transition time while its status is unchanged.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
-from datetime import datetime
+from dataclasses import dataclass, replace
 
 from etcd_operator.api.binding import (
     ApiServerBindingStatus,
@@ -13,27 +12,26 @@ from etcd_operator.api.binding import (
     BindingPhase,
     InstanceStatus,
     MigrationNodeStatus,
+    StrayWrites,
 )
+from etcd_operator.controllers.binding.plan import stray_writes
+from etcd_operator.controllers.binding.plan.field_managers import describe_disagreement
 from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
 from etcd_operator.controllers.binding.plan.rules import holds_prefix_claim
 from etcd_operator.controllers.binding.plan.served_data import check_same_data
 from etcd_operator.controllers.binding.state.client_config import (
-    CA_DIGEST_ANNOTATION,
     EtcdClientConfig,
-    mounted_secret,
     was_applied,
 )
+from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
-from etcd_operator.core.apiserver import arguments
-from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
 from etcd_operator.core.kube.conditions import ConditionState, Status, as_json, conditions, without_assignment
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.pki.inspection import certificate_digest
-from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.problem import Problem, list_names, sentences
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +57,7 @@ def _evaluate(
     if problem is not None:
         # With TargetConflict, the instances are bound by the other binding.
         is_bound = desired and total and ready == total and problem.reason != Reason.TARGET_CONFLICT
+        is_bound = is_bound and all(instance.bound and instance.verified for instance in instances if instance.ready)
         bound: Status = "True" if is_bound and not check_same_data(observed, desired) else "False"
         phase: BindingPhase = "Pending" if problem.transient else "Degraded"
         return _Report(phase, "Unknown" if observed.unreachable else bound, problem.reason, problem.message)
@@ -67,14 +66,30 @@ def _evaluate(
         return _Report("Manual", "Unknown", Reason.MANUAL, message)
     cluster = cluster_name(observed)
     progress = f"{ready} of {total} instances are ready and use {cluster}."
-    if not pending and ready == total and all(instance.bound for instance in instances):
+    if overdue := sorted(observed.leases.overdue):
+        message = (
+            f"Pod {list_names(overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
+            f" {cluster}, so it may use another etcd. Check that its image passes the arguments to kube-apiserver"
+            " unchanged, and that the feature gate APIServerIdentity is on."
+        )
+        return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
+    if not pending and ready == total and all(instance.bound and instance.verified for instance in instances):
         message = progress if total else f"The API server is scaled to 0. It will use {cluster} when it starts."
-        return _Report("Bound", "True", Reason.BOUND, sentences(message, note))
+        return _Report("Bound", "True", Reason.BOUND, sentences(message, note, describe_disagreement(observed)))
     if pending and desired and observed.workload is not None and _is_checking(observed, desired):
         message = f"Checking {cluster} before changing {target_name(observed.binding)}."
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
     return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
+
+
+def _with_incident(observed: Observation, report: _Report, incident: StrayWrites | None) -> _Report:
+    """Add stray writes that the user has not acknowledged. Another problem that needs attention keeps its reason."""
+    if incident is None or stray_writes.is_acknowledged(observed, incident):
+        return report
+    reason = report.reason if report.phase == "Degraded" else Reason.STRAY_WRITES
+    message = sentences(stray_writes.describe_incident(observed, incident), report.message)
+    return replace(report, phase="Degraded", reason=reason, message=message)
 
 
 def _is_checking(observed: Observation, desired: EtcdClientConfig) -> bool:
@@ -104,11 +119,14 @@ def build_status(
     pods = _instances(observed, desired)
     report = _evaluate(observed, desired, problem, pods, pending=pending, note=note)
     converged = report.phase == "Bound" and not note
+    incident = stray_writes.plan_record(observed, is_blocked=problem is not None).incident
+    report = _with_incident(observed, report, incident)
     status = _status(observed, desired, problem, pods, report, _condition_states(report))
     is_retired = previous.stacked_etcd is not None or (converged and is_retirement_due(observed))
     return status.model_copy(
         update={
             "certificate_digest": _certificate(observed) if converged else previous.certificate_digest,
+            "stray_writes": incident,
             "stacked_etcd": "Retired" if is_retired else None,
         }
     )
@@ -157,7 +175,7 @@ def _ready_for_cutover(observed: Observation, plan: MigrationPlan) -> ConditionS
 
 def _instances(observed: Observation, desired: EtcdClientConfig | None) -> tuple[InstanceStatus, ...]:
     by_name = sorted(observed.pods, key=lambda pod: pod.name)
-    return tuple(_instance(observed, pod, desired) for pod in by_name if not pod.is_terminating)
+    return tuple(describe_instance(observed, pod, desired) for pod in by_name if not pod.is_terminating)
 
 
 def _status(
@@ -171,6 +189,9 @@ def _status(
     """Build the fields that every binding has."""
     previous = observed.binding.status
     ready, total = _count_instances(observed, pods)
+    # A CA rotation waits only for the arguments. It must not depend on evidence that an API server may never give.
+    has_rolled_out = len(pods) == total > 0 and all(pod.ready and pod.bound for pod in pods)
+    is_trusted = report.bound == "True" or (has_rolled_out and problem is None and observed.workload is not None)
     return ApiServerBindingStatus(
         observed_generation=observed.binding.metadata.generation,
         target=target_name(observed.binding),
@@ -178,7 +199,7 @@ def _status(
         message=report.message,
         ready_instances=None if observed.workload is None and observed.control_plane is None else f"{ready}/{total}",
         secret_name=desired.secret if desired else None,
-        ca_bundle_digest=desired.ca_digest if desired and report.bound == "True" else previous.ca_bundle_digest,
+        ca_bundle_digest=desired.ca_digest if desired and is_trusted else previous.ca_bundle_digest,
         certificate_digest=previous.certificate_digest,
         cluster_uid=_cluster_uid(observed, problem),
         etcd_cluster_id=observed.served_data.cluster_id if observed.served_data else None,
@@ -235,39 +256,22 @@ def _cluster_uid(observed: Observation, problem: Problem | None) -> str | None:
     return observed.binding.status.cluster_uid or observed_uid
 
 
-def _instance(observed: Observation, pod: Pod, desired: EtcdClientConfig | None) -> InstanceStatus:
-    container = observed.container_of(pod)
-    try:
-        flags = arguments.flags(container) if container else {}
-    except UnreadableArgumentsError:
-        flags = {}
-    ca_digest = pod.annotations.get(CA_DIGEST_ANNOTATION, "")
-    is_bound = desired is not None and ca_digest == desired.ca_digest
-    is_bound = is_bound and all(flags.get(flag) == value for flag, value in (desired.flags if desired else {}).items())
-    is_bound = is_bound and desired is not None and mounted_secret(pod) in (None, desired.secret)
-    started = pod.status.get("startTime")
-    return InstanceStatus(
-        name=pod.name,
-        node=pod.node or None,
-        ready=pod.is_ready,
-        bound=is_bound,
-        etcd_servers=flags.get("etcd-servers"),
-        since=datetime.fromisoformat(started) if started else None,
-    )
-
-
 def _count_instances(observed: Observation, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:
     """Return the number of ready and bound instances, and the desired number of instances."""
     replicas = observed.workload.replicas if observed.workload else len(observed.nodes)
-    return sum(instance.ready and instance.bound for instance in pods), replicas
+    return sum(instance.ready and instance.bound and instance.verified for instance in pods), replicas
 
 
 def _rollout_detail(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
-    """Describe the first bound pod that is not ready, or else the outdated pods, if any."""
+    """Describe the first bound pod that is not ready or not verified, or else the outdated pods, if any."""
     for instance in instances:
         if instance.bound and not instance.ready:
             pod = next(pod for pod in observed.pods if pod.name == instance.name)
             return f"Pod {instance.name} is not ready{waiting_reason(pod)}."
+    for instance in instances:
+        if instance.bound and not instance.verified:
+            cause = f" Cannot read the leases ({observed.leases.error})." if observed.leases.error else ""
+            return f"Waiting for pod {instance.name} to renew its lease there.{cause}"
     outdated = [instance for instance in instances if not instance.bound]
     # Unless its policy is Parallel, a StatefulSet replaces no pod until all are ready (k8s.io/kubernetes,
     # pkg/controller/statefulset/stateful_set_control.go). An API server without its etcd never becomes ready.
@@ -275,4 +279,16 @@ def _rollout_detail(observed: Observation, instances: tuple[InstanceStatus, ...]
     stuck = ", ".join(instance.name for instance in outdated if not instance.ready)
     if stuck and is_ordered and observed.binding.spec.target.stateful_set:
         return f"The StatefulSet replaces no pod until all are ready. Delete these outdated pods: {stuck}."
-    return f"These pods are outdated: {', '.join(instance.name for instance in outdated)}." if outdated else ""
+    if not outdated:
+        return ""
+    hint = " Check whether an admission webhook changes their arguments." if _is_rollout_complete(observed) else ""
+    return f"These pods are outdated: {', '.join(instance.name for instance in outdated)}.{hint}"
+
+
+def _is_rollout_complete(observed: Observation) -> bool:
+    """Whether the workload's controller says that all pods were created from the current template."""
+    if observed.workload is None:
+        return False
+    status, generation = observed.workload.status, observed.workload.metadata.get("generation")
+    is_current = generation is not None and status.get("observedGeneration") == generation
+    return is_current and status.get("updatedReplicas") == status.get("replicas")

@@ -37,6 +37,7 @@ class Reason(StrEnum):
     TARGET_CLUSTER_CHANGED = "TargetClusterChanged"
     HOST_CLUSTER = "HostCluster"
     ARGUMENTS_UNREADABLE = "ArgumentsUnreadable"
+    LEASE_NOT_RENEWED = "LeaseNotRenewed"
     OVERRIDES_SET = "OverridesSet"
     REQUEST_REJECTED = "RequestRejected"
 
@@ -54,6 +55,7 @@ class Reason(StrEnum):
     REVISION_TOO_LOW = "RevisionTooLow"
     WRITES_NOT_STOPPED = "WritesNotStopped"
     SPLIT_BRAIN_RISK = "SplitBrainRisk"
+    STRAY_WRITES = "StrayWrites"
 
     # The agent cannot update a control plane node.
     INVALID_SPEC = "InvalidSpec"

@@ -23,6 +23,7 @@ USER_ANNOTATIONS = {
     n.APPROVE_ROLLOUT: "EtcdCluster",
     n.SKIP_ROLLOUT: "EtcdCluster",
     n.ROLLOUT_ORDER: "EtcdCluster",
+    n.ACKNOWLEDGE_STRAY_WRITES: "ApiServerBinding",
     n.OWNS_STORED_BACKUP: "EtcdBackup",
     n.ALLOW_BOOTSTRAP: "PersistentVolumeClaim",
 }

@@ -58,6 +58,8 @@ RESTORE = f"{GROUP}/restore"
 #: Or its UID, to accept other data than the API servers used (see `core.apiserver.served_data`).
 #: On an EtcdBackup: its etcd cluster ID, with which the user confirms that it supersedes the earlier backups.
 ACCEPT_DATA = f"{GROUP}/accept-data"
+#: On an ApiServerBinding: the ID in `status.strayWrites`, whose writes to another etcd the user has saved or given up.
+ACKNOWLEDGE_STRAY_WRITES = f"{GROUP}/acknowledge-stray-writes"
 #: On helper pods: the kind of work, and an identifier of the specific task. See `core.helper.pod.Purpose`.
 PURPOSE_LABEL = f"{GROUP}/purpose"
 TASK_ANNOTATION = f"{GROUP}/task"

@@ -181,7 +181,8 @@ def test_status_is_written_before_single_workload_patch(
     kube.put("ApiServerBinding", "b", binding(target={target: {"name": "api"}}))
     reconcile(8)
     record = ApiServer.of(kube.named("ApiServerBinding", "b")).record_name
-    assert kube.writes == [f"apply ConfigMap {record}", "status b", f"patch {kind} api", "status b", "status b"]
+    switch = [f"apply ConfigMap {record}", "status b", f"patch {kind} api", "status b"]
+    assert kube.writes == [*switch, f"patch ConfigMap {record}", "status b"]
     assert [event.split(":")[0] for event in kube.events] == ["Checking", "Configured", "Bound"]
     assert arguments(kube, kind)[:2] == ["--v=2", f"--etcd-servers={URL}"]
     assert bound_reason(kube) == "Bound"

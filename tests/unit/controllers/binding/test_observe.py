@@ -3,7 +3,7 @@
 import pytest
 
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
-from etcd_operator.controllers.binding.observe.observer import _selector
+from etcd_operator.controllers.binding.observe.observer import selector_query
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 
@@ -44,6 +44,6 @@ def test_selector_is_serialized_as_query_string() -> None:
         {"key": "c", "operator": "Exists"},
         {"key": "d", "operator": "DoesNotExist"},
     ]
-    assert _selector({"matchLabels": {"x": "y"}, "matchExpressions": expressions}) == (
+    assert selector_query({"matchLabels": {"x": "y"}, "matchExpressions": expressions}) == (
         "x=y,a in (1,2),b notin (3),c,!d"
     )

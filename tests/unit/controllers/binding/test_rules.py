@@ -10,8 +10,9 @@ import pytest
 from etcd_operator.api.binding import ApiServerBinding, ApiServerBindingStatus
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.plan import rules
+from etcd_operator.controllers.binding.plan.field_managers import manager_of_arguments
 from etcd_operator.controllers.binding.state import client_config
-from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation, manager_of_arguments
+from etcd_operator.controllers.binding.state.observation import BindingSummary, LeaseEvidence, Observation
 from etcd_operator.controllers.binding.status import build_status, has_changed
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.etcd.model import Comparison, KeyspaceSummary
@@ -578,10 +579,12 @@ def bound(observed: Observation) -> tuple[str, str, str]:
 def test_bound_requires_all_instances_updated_and_ready() -> None:
     after = configured_workload(make_observation())
     both = (pod("p", after), pod("q", after))
-    assert bound(make_observation(workload=after, pods=both)) == ("True", "Bound", "2/2")
+    leases = LeaseEvidence(renewed=frozenset("pq"))
+    assert bound(make_observation(workload=after, pods=both)) == ("False", "RollingOut", "0/2")
+    assert bound(make_observation(workload=after, pods=both, leases=leases)) == ("True", "Bound", "2/2")
     old = pod("r", workload())
-    assert bound(make_observation(workload=after, pods=(*both, old)))[:2] == ("False", "RollingOut")
-    assert bound(make_observation(workload=after, pods=(both[0], pod("q", after, ready=False)))) == (
+    assert bound(make_observation(workload=after, pods=(*both, old), leases=leases))[:2] == ("False", "RollingOut")
+    assert bound(make_observation(workload=after, pods=(both[0], pod("q", after, ready=False)), leases=leases)) == (
         "False",
         "RollingOut",
         "1/2",

@@ -502,15 +502,50 @@ spec:
                       bound:
                         description: Whether the instance runs with the desired arguments.
                         type: boolean
+                      verified:
+                        description: Whether the running process was seen using the EtcdCluster. A hosted API server
+                          must renew its lease there.
+                        type: boolean
                       etcdServers:
                         description: Value of --etcd-servers that the instance runs with.
                         type: string
                         maxLength: 4096
                       since:
-                        description: Time since which the instance has used this value of --etcd-servers.
+                        description: Time at which the instance started with this value of --etcd-servers.
                         type: string
                         format: date-time
                         maxLength: 64
+                strayWrites:
+                  description: Present if the API server ran on another etcd after it was bound. The binding is
+                    not ready until you acknowledge the incident.
+                  type: object
+                  required:
+                    - id
+                    - locations
+                    - source
+                  properties:
+                    id:
+                      description: Value for the annotation externaletcd.io/acknowledge-stray-writes. It changes
+                        if the incident grows.
+                      type: string
+                      maxLength: 512
+                    locations:
+                      description: The key prefixes and etcd addresses that may have the writes.
+                      type: array
+                      maxItems: 8
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
+                    source:
+                      description: The last pod or workload revision that used one of the locations.
+                      type: string
+                      maxLength: 512
+                    newestPodCreatedAt:
+                      description: Creation time of the newest pod that the incident covers.
+                      type: string
+                      format: date-time
+                      maxLength: 64
                 migration:
                   description: Progress of spec.migration. Omitted without it.
                   type: object

@@ -59,6 +59,10 @@
 - apiGroups: [apps]
   resources: [statefulsets, deployments]
   verbs: [get, list, watch, create, patch, delete]
+# Check whether an earlier pod template of a bound API server named another etcd.
+- apiGroups: [apps]
+  resources: [replicasets, controllerrevisions]
+  verbs: [list]
 # delete: remove the proxy's objects when spec.proxy.enabled is false.
 - apiGroups: [""]
   resources: [configmaps, secrets, services]

@@ -104,6 +104,7 @@ class Observer:
             client_secret_data=Secret(access).data if access else {},
             secret_copy=Secret.optional(secret_copy),
             data_record=ServedData.from_config_map(KubeObject(record)) if record else None,
+            record_config_map=KubeObject.optional(record),
             other_bindings=await self._find_competing_bindings(reader, base, cluster, related.items),
             unreadable_namespaces=frozenset(binding_namespaces(cluster)) & (related.oversized | related.forbidden),
             host_addresses=await self._host_addresses() if refresh else frozenset(),
@@ -119,6 +120,8 @@ class Observer:
         """Compare the data in the API server's current etcd with the data in the desired etcd."""
         assert observed.container is not None
         servers, prefix = arguments.servers_and_prefix(observed.container)
+        if "$(" in servers + prefix:
+            return Comparison(servers=servers, problem="--etcd-servers or --etcd-prefix refers to a variable")
         urls, namespace = split_servers(servers), observed.binding.metadata.namespace
         old = await self._destinations.resolve(urls, namespace)
         new = await self._destinations.resolve(desired.servers, namespace)
@@ -208,7 +211,7 @@ class Observer:
         workload = await self._kube.get(resource, namespace, reference.name) if reference else None
         if workload is None:
             return None, ()
-        selector = _selector(workload["spec"]["selector"])
+        selector = selector_query(workload["spec"]["selector"])
         pods = await self._kube.list(PODS, namespace, selector=selector, fields=UNFINISHED_PODS)
         return Workload(workload), tuple(map(Pod, pods))
 
@@ -255,7 +258,7 @@ def _desired_side(observed: Observation, resolved: Resolution) -> StorageConfig:
     )
 
 
-def _selector(selector: Manifest) -> str:
+def selector_query(selector: Manifest) -> str:
     """Convert a LabelSelector to query syntax (k8s.io/apimachinery, meta/v1/helpers.go)."""
     terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
     for expression in selector.get("matchExpressions") or ():

@@ -6,7 +6,7 @@ Each problem tells the user what to change. If there is none, the API server can
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 
-from etcd_operator.controllers.binding.plan import control_plane, served_data
+from etcd_operator.controllers.binding.plan import control_plane, current_etcd, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.control_plane import api_server_containers
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name
 from etcd_operator.controllers.binding.state import client_config
@@ -15,7 +15,6 @@ from etcd_operator.controllers.binding.state.observation import BindingSummary, 
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.etcd_checks import (
-    ACCEPT_DATA_HINT,
     check_data,
     unreachable_problem,
 )
@@ -23,7 +22,6 @@ from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, overlaps
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
-from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 #: How long a new binding waits for the objects that it references before it becomes Degraded.
@@ -195,7 +193,9 @@ def holds_prefix_claim(observed: Observation) -> bool:
     if observed.binding.spec.target.manual is not None:
         return has_arguments
     if observed.binding.spec.target.kubeadm is None:
-        return client_config.owning_binding_name(observed) == observed.binding.metadata.name
+        # `kubectl rollout undo` also reverts the annotation that names the binding.
+        will_return = has_arguments and stray_writes.plan_record(observed).incident is not None
+        return will_return or client_config.owning_binding_name(observed) == observed.binding.metadata.name
     unknown = not observed.nodes or any(node.api_server is None for node in observed.nodes)
     return has_arguments and (unknown or any(observed.identity in node.owners for node in observed.nodes))
 
@@ -302,17 +302,6 @@ def _unreadable_host_resource(observed: Observation) -> str:
     return "EndpointSlices in namespace default" if observed.host_addresses is None and uses_host_network else ""
 
 
-def _check_arguments_readable(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    for target, container in api_server_containers(observed):
-        try:
-            arguments.flags(container)
-        except UnreadableArgumentsError as error:
-            return Problem(
-                reason=Reason.ARGUMENTS_UNREADABLE, message=f"Cannot parse the arguments of {target}. {error}"
-            )
-    return None
-
-
 def _check_overrides(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     for _, container in api_server_containers(observed):
         if overrides := arguments.overrides(container):
@@ -323,41 +312,6 @@ def _check_overrides(observed: Observation, desired: EtcdClientConfig | None) ->
                 " flag.",
             )
     return None
-
-
-def _check_current_etcd_known(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    """Block a workload that used another etcd but no longer specifies it, because its data cannot be compared.
-
-    This happens when the workload is reapplied without its etcd arguments while the old pods keep running. After those
-    pods are gone, the condition from this rule is the only remaining evidence.
-    """
-    if (
-        observed.container is None
-        or observed.binding.spec.accept_different_data
-        or arguments.servers_and_prefix(observed.container)[0]
-    ):
-        return None
-    old_pod = next((pod for pod in observed.pods if _pod_uses_other_etcd(observed, pod)), None)
-    if old_pod is None and not any(
-        condition.reason == Reason.CURRENT_ETCD_UNKNOWN for condition in observed.binding.status.conditions
-    ):
-        return None
-    subject = f"pod {old_pod.name} still uses" if old_pod else "its previous pods used"
-    return Problem(
-        reason=Reason.CURRENT_ETCD_UNKNOWN,
-        message=f"Cannot compare the data: {target_name(observed.binding)} has no --etcd-servers, but {subject}"
-        f" another etcd. Restore the previous etcd arguments. {ACCEPT_DATA_HINT}",
-    )
-
-
-def _pod_uses_other_etcd(observed: Observation, pod: Pod) -> bool:
-    container = observed.container_of(pod)
-    if container is None or observed.cluster is None:
-        return False
-    try:
-        return client_config.uses_other_etcd(container, observed.cluster, observed.binding.spec.prefix)
-    except UnreadableArgumentsError:
-        return True
 
 
 def _check_volume_conflict(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
@@ -397,14 +351,14 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     control_plane.check_node_conflict,
     control_plane.check_cluster_uid,
     _check_host_cluster,
-    _check_arguments_readable,
+    current_etcd.check_arguments_readable,
     _check_overrides,
-    _check_current_etcd_known,
+    current_etcd.check_current_etcd_known,
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
     _check_volume_conflict,
     # These come last, because another tenant can cause them. They must not replace the condition reason
-    # CurrentEtcdUnknown, which `_check_current_etcd_known` reads back.
+    # CurrentEtcdUnknown, which `check_current_etcd_known` reads back.
     _check_unreadable_bindings,
     _check_cluster_hibernated,
 )

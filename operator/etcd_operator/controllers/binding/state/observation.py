@@ -9,8 +9,8 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
-from etcd_operator.core.kube.names import MANAGER, Manifest, cluster_of_binding
-from etcd_operator.core.kube.views import Pod, Secret, Workload
+from etcd_operator.core.kube.names import Manifest, cluster_of_binding
+from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 
 
@@ -126,6 +126,35 @@ class ControlPlane:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseEvidence:
+    """What the EtcdCluster shows about the pods that were not verified before.
+
+    Attributes:
+        renewed: Names of the pods that have written a lease there.
+        overdue: Names of the pods that have been ready for long without doing so.
+        error: Why the leases could not be read, or "".
+    """
+
+    renewed: frozenset[str] = frozenset()
+    overdue: frozenset[str] = frozenset()
+    error: str = ""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TemplateRevision:
+    """A current or earlier pod template of the workload.
+
+    Attributes:
+        other_location: The etcd and prefix that it names, or None if they are the binding's.
+        is_watched: Whether this operator process saw it as the current template, and so has observed its pods.
+    """
+
+    number: int
+    other_location: str | None
+    is_watched: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """The Kubernetes objects that one reconcile read. Fields that were not read are None or empty."""
 
@@ -141,6 +170,8 @@ class Observation:
     secret_copy: Secret | None = None
     #: The content of the ConfigMap that records which data the API server uses, if it exists.
     data_record: ServedData | None = None
+    #: That ConfigMap, which also has the record of stray writes.
+    record_config_map: KubeObject | None = None
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
     #: The namespaces that the EtcdCluster allows, but whose bindings could not be read into `other_bindings`.
@@ -149,6 +180,9 @@ class Observation:
     workload: Workload | None
     #: Pending and running API server pods. Includes terminating pods, which can still write.
     pods: tuple[Pod, ...]
+    leases: LeaseEvidence = LeaseEvidence()
+    #: The workload's revisions, oldest first.
+    revisions: tuple[TemplateRevision, ...] = ()
     #: API server addresses of the host cluster, in which the operator runs. None if it cannot read them.
     host_addresses: frozenset[str] | None = frozenset()
     #: For a kubeadm target, either the control plane or the reason it cannot be read.
@@ -171,6 +205,15 @@ class Observation:
     def served_data(self) -> ServedData | None:
         """The data that the API server uses in the EtcdCluster. None before its first switch."""
         return self.data_record or ServedData.from_status(self.raw)
+
+    @property
+    def container_name(self) -> str:
+        return self.target.container if self.target else arguments.PROGRAM
+
+    @property
+    def has_cluster_addresses(self) -> bool:
+        """Whether the EtcdCluster's addresses are known, so that those of another etcd can be recognized."""
+        return self.cluster is not None and self.cluster.status.endpoints is not None
 
     @property
     def is_confined(self) -> bool:
@@ -211,7 +254,7 @@ class Observation:
 
     def container_of(self, pod: Pod) -> Manifest | None:
         """Return the API server's container in a pod or pod template, or None if it is missing."""
-        return _find_container(pod, self.target.container if self.target else arguments.PROGRAM)
+        return _find_container(pod, self.container_name)
 
     @property
     def kubeadm_config(self) -> Manifest:
@@ -231,26 +274,3 @@ def published_flags(published: Iterable[str]) -> dict[str, str]:
 
 def _find_container(pod: Pod, name: str) -> Manifest | None:
     return next((container for container in pod.spec["containers"] if container["name"] == name), None)
-
-
-def manager_of_arguments(observed: Observation) -> str:
-    """Return the last field manager other than the operator to write the arguments, or a placeholder if unknown.
-
-    Source: Kubernetes, Server-Side Apply, "Field management".
-    """
-    if observed.workload is None or observed.target is None:
-        return "an unknown client"
-    entries = [
-        entry
-        for entry in observed.workload.metadata.get("managedFields") or ()
-        if entry.get("manager") != MANAGER and _owns_arguments(entry, observed.target.container)
-    ]
-    newest = max(entries, key=lambda entry: str(entry.get("time", "")), default=None)
-    return str(newest["manager"]) if newest else "an unknown client"
-
-
-def _owns_arguments(entry: Manifest, container: str) -> bool:
-    fields = entry.get("fieldsV1") or {}
-    for step in ("f:spec", "f:template", "f:spec", "f:containers", f'k:{{"name":"{container}"}}'):
-        fields = fields.get(step) or {}
-    return bool({"f:args", "f:command"} & set(fields))

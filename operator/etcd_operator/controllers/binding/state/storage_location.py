@@ -1,0 +1,50 @@
+"""Determines from its arguments where a pod or pod template stores its objects."""
+
+from urllib.parse import urlsplit
+
+from etcd_operator.controllers.binding.state.client_config import is_cluster_endpoint, published_servers
+from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
+from etcd_operator.core.apiserver.program import check_direct_start
+from etcd_operator.core.kube.views import Pod
+
+UNKNOWN_LOCATION = "an unknown etcd"
+#: Keeps the record of several locations small. A pod's arguments can have 32 KiB.
+_MAX_LOCATION_CHARS = 256
+
+
+def other_location(observed: Observation, pod: Pod) -> str | None:
+    """Describe the pod's etcd and prefix. Return None if they are the binding's, or if the pod cannot start."""
+    container = observed.container_of(pod)
+    if container is None:
+        return UNKNOWN_LOCATION
+    try:
+        check_direct_start(pod, container)
+    except UnreadableArgumentsError:
+        return UNKNOWN_LOCATION
+    servers, prefix = arguments.servers_and_prefix(container)
+    urls = arguments.split_servers(servers)
+    # The EtcdCluster's addresses can change while an API server still has the previous ones.
+    was_verified = any(
+        instance.verified and (instance.name, instance.etcd_servers) == (pod.metadata.get("name"), servers)
+        for instance in observed.binding.status.instances
+    )
+    own_urls = [url for url in urls if _is_own_server(observed, url)]
+    # A kubeadm node may still list a removed member, whose external address is no longer known.
+    is_same_etcd = was_verified or (bool(own_urls) if observed.control_plane else len(own_urls) == len(urls))
+    if not urls or (is_same_etcd and prefix == observed.binding.spec.prefix):
+        return None
+    return f"prefix {prefix} of {servers}"[:_MAX_LOCATION_CHARS]
+
+
+def _is_own_server(observed: Observation, url: str) -> bool:
+    cluster = observed.cluster
+    if url in published_servers(observed) or (cluster is not None and is_cluster_endpoint(url, cluster)):
+        return True
+    namespace, name = observed.binding_summary.cluster
+    short_names = {f"{name}.{namespace}", *([name] if namespace == observed.binding.metadata.namespace else [])}
+    try:
+        return observed.workload is not None and urlsplit(url).hostname in short_names
+    except ValueError:
+        return False
