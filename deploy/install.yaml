@@ -4439,7 +4439,8 @@ spec:
 
                       Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete
                       deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept
-                      until spec.healing.oldDataRetention expires.'
+                      until spec.healing.oldDataRetention expires. The value at the end of a deletion applies. A
+                      deletion with --cascade=orphan keeps the volumes.'
                     enum:
                     - Retain
                     - Delete
@@ -4992,7 +4993,8 @@ spec:
                   Available: clients can read and write. Progressing: a change is in progress. Degraded: a problem
                   needs attention. UpToDate: the members and proxies use the templates of the running operator version.
                   It does not affect Ready. SpecWarning: a setting has no effect or does not fit another one. It
-                  is omitted if there is no warning.'
+                  is omitted if there is no warning. DeletionBlocked: the cluster was deleted, and keeps running
+                  because a binding uses it. It is omitted otherwise.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:

@@ -27,6 +27,7 @@ from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.rate_limit import RateLimiter
+from etcd_operator.clients.kube.resources import ETCDCLUSTERS
 from etcd_operator.core.kube.names import GROUP
 from etcd_operator.runtime import logs
 from etcd_operator.runtime.clock import SYSTEM_CLOCK
@@ -48,6 +49,8 @@ CRD_WAIT_SECONDS = 30.0
 STOP_GRACE_SECONDS = 0.7
 #: How long to wait for the watches to stop after the Lease is released.
 WATCHES_GRACE_SECONDS = 2.0
+#: How long a stopping operator may take to remove the finalizers in its own, terminating namespace.
+RELEASE_TIMEOUT_SECONDS = 5.0
 #: Initial and maximum delay before failed watches are restarted.
 WATCH_BACKOFF_SECONDS = (0.5, 10.0)
 
@@ -257,11 +260,14 @@ class Operator:
         try:
             await _supervise(tasks, stop)
         finally:
+            has_local_clusters = bool(kube.cache.entries(ETCDCLUSTERS, settings.pod_namespace))
             watcher.stop()
             for task in tasks - {watch_task}:
                 task.cancel()
             graceful = leader.may_write()
             await dispatcher.stop(grace=STOP_GRACE_SECONDS if graceful else 0.0)
+            if graceful and settings.pod_namespace and has_local_clusters:
+                await _release_own_namespace(kube, settings.pod_namespace)
             await events.close(grace=0.3 if graceful else 0.0)
             self._metrics.set_leader(False)
             await leader.release()
@@ -337,6 +343,17 @@ class Operator:
         if self._leader.is_leader and not self._leader.may_write():
             return ["This replica may no longer be the leader, because it could not renew the Lease."]
         return []
+
+
+async def _release_own_namespace(kube: Kube, namespace: str) -> None:
+    """If the operator stops because its namespace is deleted, let the EtcdClusters there be deleted without it."""
+    from etcd_operator.controllers.cluster.controller.finalizer import release_terminating_namespace
+
+    try:
+        async with asyncio.timeout(RELEASE_TIMEOUT_SECONDS):
+            await release_terminating_namespace(kube, namespace)
+    except (KubeError, TimeoutError) as error:
+        log.warning("operator.namespace_release_failed", error=str(error))
 
 
 def _missing_kinds_message(missing: set[str]) -> str:

@@ -58,6 +58,8 @@ TLS_OFF = {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}}
 def etcd_cluster(*, members: int = 3, status: Mapping[str, Any] | None = None, **spec: Any) -> EtcdCluster:
     """Build an EtcdCluster named `a`. `spec` and `status` use the YAML field names."""
     metadata = {"name": "a", "namespace": "ns", "uid": UID, "generation": 1}
+    if spec.get("storage", {}).get("deletionPolicy") == "Delete":
+        metadata["finalizers"] = [n.CLUSTER_FINALIZER]
     manifest = {"metadata": metadata, "spec": {"members": members, **NO_PROXY, **spec}, "status": dict(status or {})}
     return EtcdCluster.model_validate(manifest)
 

@@ -164,6 +164,8 @@ def next_steps(overview: Overview) -> list[NextStep]:
         steps.append(("Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"))
     if reasons & {Reason.INVALID_SPEC, Reason.UPGRADE_REJECTED, Reason.VERSION_MISMATCH, Reason.ROLLOUT_REVERTED}:
         steps.append(("Correct the spec", f"edit etcdcluster {name}"))
+    if Reason.IN_USE in reasons:
+        steps.append(("List the bindings that the deletion waits for", "get apiserverbindings -A"))
     if Reason.DOWNGRADE_REJECTED in reasons:
         steps.append(("Keep the running version", f"etcd downgrade {name} --cancel"))
     if not steps and cluster.status.phase != "Ready":

@@ -88,23 +88,9 @@ def test_retained_volumes_determine_initial_size(etcd: Etcd) -> None:
 def test_latest_deletion_policy_applies_to_volumes(etcd: Etcd) -> None:
     etcd.create(members=1, storage={"size": "1Gi", "deletionPolicy": "Delete"})
     etcd.apply(members=1)
-    etcd.cluster.wait_for(
-        lambda claims: all("ownerReferences" not in claim["metadata"] for claim in claims.values()),
-        "persistentvolumeclaims",
-        etcd.namespace,
-        what="claims without an owner",
-        timeout=15,
-    )
     delete_all(etcd)
     assert set(etcd.claims()) == {"data-a-0"}
     etcd.create(members=1, storage={"size": "1Gi", "deletionPolicy": "Delete"})
-    etcd.cluster.wait_for(
-        lambda claims: all("ownerReferences" in claim["metadata"] for claim in claims.values()),
-        "persistentvolumeclaims",
-        etcd.namespace,
-        what="claims that the EtcdCluster owns",
-        timeout=15,
-    )
     delete_all(etcd)
     etcd.cluster.wait_until_gone("persistentvolumeclaims", etcd.namespace)
 

@@ -11,12 +11,13 @@ from typing import Any, Literal
 
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
-from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from support.manifests import claim_requested_size, is_terminating
 
 Propagation = Literal["Foreground", "Background", "Orphan"]
 FOREGROUND, ORPHAN, PROTECTION = "foregroundDeletion", "orphan", "kubernetes.io/pvc-protection"
+_PROPAGATION_FINALIZERS = {"Foreground": [FOREGROUND], "Orphan": [ORPHAN], "Background": []}
 PRECONDITIONS = ("uid", "resourceVersion")
 IMMUTABLE_STATEFUL_SET_FIELDS = ("serviceName", "podManagementPolicy", "selector", "volumeClaimTemplates")
 LIST_KEYS: Mapping[str, tuple[str, ...]] = {
@@ -46,6 +47,8 @@ class Store:
         self.expandable = False
         #: The kinds whose CRD is not installed.
         self.unserved_kinds: set[str] = set()
+        #: UIDs of the objects whose dependents the garbage collector has orphaned.
+        self.orphaned_uids: set[str] = set()
         #: Called just before an object's deletion starts.
         self.on_delete: Callable[[Manifest], None] = lambda manifest: None
         #: Called just after an object is removed.
@@ -159,10 +162,12 @@ class Store:
                 _validate_secret(live, new)
             if live["kind"] == "PersistentVolumeClaim":
                 self._check_size(live, new)
+            if is_terminating(live) and not {*_finalizers(new)} <= {*_finalizers(live)}:
+                raise Invalid(status=422, reason="Invalid", message="no new finalizers can be added")
             if new.get("spec") != live.get("spec"):
                 new["metadata"]["generation"] = live["metadata"]["generation"] + 1
             self._objects[live["kind"], live["metadata"]["name"]] = self.touch(new)
-            if live["metadata"].get("finalizers") and new["metadata"].get("finalizers") == [] and is_terminating(new):
+            if _finalizers(live) and not _finalizers(new) and is_terminating(new):
                 self.remove(new)
         return copy.deepcopy(new)
 
@@ -195,6 +200,7 @@ class Store:
         """Start deleting an object, and return whether it was found.
 
         `grace` is a pod's grace period in seconds, which can only be shortened. 0 removes the pod immediately.
+        For other kinds, another request for a terminating object replaces the propagation policy.
         """
         live = self.get(kind, name)
         if live is None or uid not in (None, live["metadata"]["uid"]):
@@ -203,14 +209,17 @@ class Store:
         if grace == 0:
             self.remove(live)
             return True
+        others = [finalizer for finalizer in _finalizers(live) if finalizer not in (FOREGROUND, ORPHAN)]
+        finalizers = [*others, *_PROPAGATION_FINALIZERS[propagation]]
         if metadata.get("deletionTimestamp"):
+            if kind != "Pod" and finalizers != _finalizers(live):
+                self._set_finalizers(live, finalizers)
             if grace is not None and grace < metadata.get("deletionGracePeriodSeconds", 0):
                 metadata["deletionGracePeriodSeconds"] = grace
                 self.touch(live)
             return True
         self.on_delete(live)
-        finalizers = metadata.setdefault("finalizers", [])
-        finalizers += {"Foreground": [FOREGROUND], "Orphan": [ORPHAN], "Background": []}[propagation]
+        metadata["finalizers"] = finalizers
         if finalizers or (kind == "Pod" and _needs_graceful_termination(live)):
             metadata["deletionTimestamp"] = timestamp(self._clock())
             if kind == "Pod":
@@ -227,37 +236,56 @@ class Store:
         self._applied.pop(live["metadata"]["uid"], None)
         self.on_gone(live)
 
+    def _set_finalizers(self, terminating: Manifest, finalizers: list[str]) -> None:
+        terminating["metadata"]["finalizers"] = finalizers
+        if finalizers:
+            self.touch(terminating)
+        else:
+            self.remove(terminating)
+
     def collect_garbage(self) -> None:
-        """Delete objects whose owners are gone, and process the built-in finalizers once."""
+        """Check the owners of all objects, and process the built-in finalizers once."""
         by_uid = {manifest["metadata"]["uid"]: manifest for manifest in self.all()}
         for manifest in self.all():
-            references = manifest["metadata"].get("ownerReferences") or []
-            owners = [by_uid[reference["uid"]] for reference in references if reference["uid"] in by_uid]
-            terminating_owners = [
-                owner for owner in owners if FOREGROUND in (owner["metadata"].get("finalizers") or [])
-            ]
-            if references and len(owners) == len(terminating_owners):
-                self.delete(manifest["kind"], manifest["metadata"]["name"])
-        for manifest in self.all():
-            finalizers = manifest["metadata"].get("finalizers") or []
-            if ORPHAN in finalizers:
-                self._orphan_dependents(manifest)
-                self.remove(manifest)
-            elif FOREGROUND in finalizers and not self.dependents(manifest):
-                finalizers.remove(FOREGROUND)
-                if MIGRATION_FINALIZER in finalizers:
-                    self.touch(manifest)
-                else:
-                    self.remove(manifest)
-            elif PROTECTION in finalizers and manifest["metadata"].get("deletionTimestamp"):
-                self._release(manifest)
+            if _references(manifest) and not is_terminating(manifest):
+                self._check_owners(manifest, by_uid)
+        for manifest in filter(is_terminating, self.all()):
+            for finalizer in _finalizers(manifest):
+                if self._run_finalizer(manifest, finalizer):
+                    self._set_finalizers(manifest, [name for name in _finalizers(manifest) if name != finalizer])
 
-    def _release(self, claim: Manifest) -> None:
-        """Remove a terminating claim unless a scheduled pod uses it."""
+    def _check_owners(self, dependent: Manifest, by_uid: Mapping[str, Manifest]) -> None:
+        """Follow attemptToDeleteItem in Kubernetes (pkg/controller/garbagecollector).
+
+        An owner that is gone, or is being deleted in the foreground, does not keep an object, whatever other finalizers
+        it has. If another owner keeps the object, it only loses the references to such owners.
+        """
+        references = _references(dependent)
+        existing = [reference for reference in references if reference["uid"] in by_uid]
+        solid = [reference for reference in existing if FOREGROUND not in _finalizers(by_uid[reference["uid"]])]
+        if not solid:
+            propagation: Propagation = "Foreground" if existing and self.dependents(dependent) else "Background"
+            self.delete(dependent["kind"], dependent["metadata"]["name"], propagation=propagation)
+        elif solid != references:
+            dependent["metadata"]["ownerReferences"] = solid
+            self.touch(dependent)
+
+    def _run_finalizer(self, terminating: Manifest, finalizer: str) -> bool:
+        """Do the work of a built-in finalizer, and return whether it has finished."""
+        if finalizer == ORPHAN:
+            self._orphan_dependents(terminating)
+            return True
+        if finalizer == FOREGROUND:
+            uid = terminating["metadata"]["uid"]
+            references = (reference for item in self.dependents(terminating) for reference in _references(item))
+            return not any(entry["uid"] == uid and entry.get("blockOwnerDeletion") for entry in references)
+        return finalizer == PROTECTION and not self._is_mounted(terminating)
+
+    def _is_mounted(self, claim: Manifest) -> bool:
+        """Whether a scheduled pod uses the claim."""
         member = claim["metadata"]["name"].removeprefix("data-")
         pods = (self.get("Pod", f"{member}{suffix}") for suffix in ("", "-recovery", "-cleanup", "-restore"))
-        if not any(pod["spec"].get("nodeName") for pod in pods if pod):
-            self.remove(claim)
+        return any(pod["spec"].get("nodeName") for pod in pods if pod)
 
     def dependents(self, owner: Manifest) -> list[Manifest]:
         uid = owner["metadata"]["uid"]
@@ -268,12 +296,21 @@ class Store:
         ]
 
     def _orphan_dependents(self, owner: Manifest) -> None:
+        self.orphaned_uids.add(owner["metadata"]["uid"])
         for manifest in self.dependents(owner):
             metadata = manifest["metadata"]
             metadata["ownerReferences"] = [
                 reference for reference in metadata["ownerReferences"] if reference["uid"] != owner["metadata"]["uid"]
             ]
             self.touch(manifest)
+
+
+def _finalizers(manifest: Manifest) -> list[str]:
+    return manifest["metadata"].get("finalizers") or []
+
+
+def _references(manifest: Manifest) -> list[Manifest]:
+    return manifest["metadata"].get("ownerReferences") or []
 
 
 def _validate_secret(live: Manifest, new: Manifest) -> None:

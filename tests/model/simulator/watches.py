@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 
 from etcd_operator.clients.kube.cache import Entry, Location, WatchCache, is_watched, version_of
-from etcd_operator.clients.kube.resources import CLUSTER_KINDS, ETCDCLUSTERS, Resource
+from etcd_operator.clients.kube.resources import APISERVERBINDINGS, CLUSTER_KINDS, ETCDCLUSTERS, Resource
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.store import Store
 
@@ -25,7 +25,7 @@ class Watches:
         #: The last version that has an event, by kind and location.
         self._versions: dict[str, dict[Location, int]] = {}
         self._kinds: dict[str, Resource] = {}
-        for resource in WATCHED_KINDS.values():
+        for resource in (*WATCHED_KINDS.values(), APISERVERBINDINGS):
             self.start(resource)
 
     def start(self, resource: Resource) -> None:

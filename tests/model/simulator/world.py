@@ -27,7 +27,7 @@ from model.simulator.kubernetes import NODE_NAMES, Controllers, is_in_memory, tm
 from model.simulator.membership import Change, History, RaftMembership
 from model.simulator.operator import Fault, Operator
 from model.simulator.restores import Backup
-from model.simulator.store import ORPHAN, Propagation, Store
+from model.simulator.store import Propagation, Store
 from support.manifests import annotations, claim_requested_size, is_terminating, owner_uids
 from support.records import edited_record, record_fields
 
@@ -465,7 +465,7 @@ class World:
     def _on_delete(self, manifest: Manifest) -> None:
         """Record a problem if a deletion destroys protected data.
 
-        A claim may be deleted with the EtcdCluster that owns it. Otherwise, deletionPolicy Delete protects the data
+        With deletionPolicy Delete, a claim may be deleted with the EtcdCluster. Otherwise, Delete protects the data
         of current voters, and Retain also protects that of former voters.
         """
         uid = manifest["metadata"]["uid"]
@@ -473,22 +473,25 @@ class World:
             self.problems.append(f"Pod {manifest['metadata']['name']} was deleted with a voter's data in its memory")
         if manifest["kind"] != CLAIM or uid in self._deleted_claim_uids or uid not in self._bound_before_reconcile:
             return
-        if self._is_replaced_for_expansion(manifest):
-            return
-        alive = self.cluster is not None and not is_terminating(self.cluster)
-        cluster_uid = self.cluster["metadata"]["uid"] if self.cluster is not None and alive else ""
-        if owner_uids(manifest) and cluster_uid not in owner_uids(manifest):
+        if self._is_replaced_for_expansion(manifest) or self._is_deleted_with_claims():
             return
         name = manifest["spec"].get("volumeName", "")
         if self._is_retained(name):
             return
         volume = self.kubernetes.nodes.volumes.get(name, Volume())
-        deletion_allowed = alive and self.spec.storage.deletion_policy == "Delete"
+        deletion_allowed = self.cluster is not None and self.spec.storage.deletion_policy == "Delete"
         protected_ids = self.membership.voters if deletion_allowed else self.history.ever_voted
         for data in volume.directories.values():
             ours = hex_id(data.cluster_id) == self.cluster_id
             if data.member_id in protected_ids if ours else not deletion_allowed:
                 self.problems.append(f"{manifest['metadata']['name']} was deleted although nobody asked for it")
+
+    def _is_deleted_with_claims(self) -> bool:
+        """Return whether the EtcdCluster is terminating with deletionPolicy Delete, and without --cascade=orphan."""
+        if self.cluster is None or not is_terminating(self.cluster):
+            return False
+        is_orphaned = self.cluster["metadata"]["uid"] in self.store.orphaned_uids
+        return self.cluster["spec"]["storage"]["deletionPolicy"] == "Delete" and not is_orphaned
 
     def _is_replaced_for_expansion(self, claim: Manifest) -> bool:
         """Return whether the claim may be deleted because it is too small and cannot be expanded.
@@ -522,7 +525,7 @@ class World:
             self.damaged = self.damaged or not self._can_heal()
         if manifest["kind"] == "EtcdCluster" and manifest["spec"]["storage"]["medium"] == "Memory":
             self.acknowledged.clear()  # In-memory data is deleted with the cluster.
-            self.damaged = self.damaged and ORPHAN in manifest["metadata"].get("finalizers", [])
+            self.damaged = self.damaged and manifest["metadata"]["uid"] in self.store.orphaned_uids
         self._assess_lost_records()
         if manifest["kind"] != CLAIM:
             return

@@ -68,6 +68,7 @@ class Reason(StrEnum):
     CLIENT_SECRET_SYNC_FAILED = "ClientSecretSyncFailed"
     ACCESS_CONTROL_BLOCKED = "AccessControlBlocked"
     CLEANUP_FAILING = "CleanupFailing"
+    IN_USE = "InUse"
 
     # The operator cannot safely use the existing objects.
     CONFLICTING_RECORDS = "ConflictingRecords"

@@ -158,6 +158,7 @@ class StorageSpec(ApiModel):
 
     Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After
     a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires.
+    The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes.
     """
 
 

@@ -243,6 +243,7 @@ class EtcdClusterStatus(ApiModel):
     Available: clients can read and write. Progressing: a change is in progress. Degraded: a problem needs attention.
     UpToDate: the members and proxies use the templates of the running operator version. It does not affect Ready.
     SpecWarning: a setting has no effect or does not fit another one. It is omitted if there is no warning.
+    DeletionBlocked: the cluster was deleted, and keeps running because a binding uses it. It is omitted otherwise.
     """
 
     @property

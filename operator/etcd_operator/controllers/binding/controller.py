@@ -24,7 +24,6 @@ from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config
 from etcd_operator.controllers.binding.plan.messages import target_name
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan
 from etcd_operator.controllers.binding.plan.steady_state import is_steady
-from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
@@ -33,7 +32,7 @@ from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.conditions import Event, transition_events
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import BINDING_FINALIZER, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
@@ -194,7 +193,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         memory.unresponsive_since = unresponsive_since if plan.is_unresponsive else None
         memory.needs_live_read = True
         needs_finalizer = observed.is_standby or migration.plan_withdrawal(observed) != ()
-        if await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer):
+        if await ensure_finalizer(self._kube, observed.raw, BINDING_FINALIZER, wanted=needs_finalizer):
             return Result(requeue_after=0.0)
         try:
             await self._execute_migration(observed, desired, plan)
@@ -290,7 +289,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
     async def _configure(self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig) -> Outcome:
         try:
             needs_finalizer = observed.binding.spec.deletion_policy == "Revert"
-            if await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=needs_finalizer):
+            if await ensure_finalizer(self._kube, observed.raw, BINDING_FINALIZER, wanted=needs_finalizer):
                 return _CONTINUE
             if observed.control_plane is not None:
                 return await self._configure_nodes(memory, observed, desired)
@@ -387,7 +386,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         A binding of a migration deletes its waiting agents instead.
         """
         observed = await self._observer.observe(raw, self._clock.now())
-        if FINALIZER not in observed.binding.metadata.finalizers:
+        if BINDING_FINALIZER not in observed.binding.metadata.finalizers:
             return Result()
         if observed.binding.spec.migration is not None and not await self._withdraw_agents(observed):
             return Result(requeue_after=ROLLOUT_POLL_SECONDS)
@@ -403,7 +402,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             # A retry cannot fix these errors, so do not block the deletion of the binding or its namespace.
             message = f"Cannot restore the original etcd arguments. {error}"
             self._events.emit(observed.raw, "Warning", "RevertFailed", message)
-        await ensure_finalizer(self._kube, observed.raw, FINALIZER, wanted=False)
+        await ensure_finalizer(self._kube, observed.raw, BINDING_FINALIZER, wanted=False)
         return Result()
 
     async def _revert_nodes(self, memory: BindingMemory, observed: Observation) -> bool:
@@ -526,7 +525,7 @@ def _is_claim_published(observed: Observation, desired: EtcdClientConfig) -> boo
 
 
 def _has_nothing_to_write(observed: Observation, desired: EtcdClientConfig) -> bool:
-    has_finalizer = FINALIZER in observed.binding.metadata.finalizers
+    has_finalizer = BINDING_FINALIZER in observed.binding.metadata.finalizers
     if has_finalizer != (observed.binding.spec.deletion_policy == "Revert"):
         return False
     return is_steady(observed) and (observed.control_plane is not None or is_secret_copy_current(observed, desired))

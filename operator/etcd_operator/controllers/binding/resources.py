@@ -13,9 +13,6 @@ from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, 
 from etcd_operator.core.helper.settings import apply_settings, settings_digest
 from etcd_operator.core.kube.names import GROUP, SETTINGS_DIGEST, Manifest
 
-#: Blocks deletion until the API server's original arguments are restored (`spec.deletionPolicy: Revert`), or until the
-#: waiting agents of a migration are deleted.
-FINALIZER = f"{GROUP}/binding"
 KUBE_SYSTEM = "kube-system"
 AGENT_LABELS = purpose_labels(Purpose.NODE_AGENT)
 CONTAINER = "agent"

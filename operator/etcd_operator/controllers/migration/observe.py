@@ -98,7 +98,8 @@ class Observer:
     async def _with_cluster(self, observed: Observation) -> Observation:
         migration, phase = observed.migration, observed.status.phase
         cluster = await self._kube.get(ETCDCLUSTERS, migration.metadata.namespace, observed.cluster_name)
-        if cluster is None or KubeObject(cluster).is_terminating:
+        # A deleted cluster keeps running while a binding uses it. After the checks, only its absence counts.
+        if cluster is None or (KubeObject(cluster).is_terminating and phase in CHECK_PHASES):
             return observed
         observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))
         if phase in CHECK_PHASES:

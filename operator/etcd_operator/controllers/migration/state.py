@@ -63,7 +63,7 @@ class Observation:
     image: str = ""
     #: A random value for the ID of a new attempt or the name of a new pod.
     fresh_id: str = ""
-    #: None if the target does not exist or is being deleted.
+    #: None if the target does not exist, or is being deleted before the cutover has started.
     cluster: EtcdCluster | None = None
     #: None if no member answered. `target_error` then gives the cause.
     target: TargetReport | None = None

@@ -143,6 +143,11 @@ CLIENT_OF = f"{GROUP}/client-of"
 ACCEPTS_CLIENTS = f"{GROUP}/accept-clients-from"
 #: Separates the values in that label. A namespace name cannot contain it.
 ACCEPTS_SEPARATOR = "_"
+#: Blocks the deletion of an EtcdCluster until no binding uses it and `spec.storage.deletionPolicy` is applied.
+CLUSTER_FINALIZER = f"{GROUP}/cluster"
+#: Blocks the deletion of an ApiServerBinding until the API server's original arguments are restored
+#: (`spec.deletionPolicy: Revert`), or until the node agents of a migration are deleted.
+BINDING_FINALIZER = f"{GROUP}/binding"
 #: Blocks the deletion of an EtcdCluster until its cross-namespace Secret copies are deleted.
 CLIENT_COPIES_FINALIZER = f"{GROUP}/client-secret-copies"
 #: On helper Jobs and pods that work for a resource other than an EtcdCluster: that resource, such as `EtcdBackup/name`.
@@ -224,6 +229,16 @@ class Names:
     @property
     def config_map(self) -> str:
         return f"{self.name}-config"
+
+    @property
+    def in_use(self) -> str:
+        """The ConfigMap that is the second owner of the cluster's objects while a binding uses the cluster."""
+        return f"{self.name}-in-use"
+
+    @property
+    def orphan_marker(self) -> str:
+        """The ConfigMap that shows whether a bound cluster was deleted with `--cascade=orphan`."""
+        return f"{self.name}-orphan-marker"
 
     @property
     def peer_ca(self) -> str:

@@ -61,18 +61,18 @@ def test_creation_reads_the_objects_only_twice(world: World) -> None:
     assert reads == 12 + 3 + 12  # Before the first write, the members' claims, and before the bootstrap is recorded.
 
 
-def test_conflict_with_a_new_claim_does_not_slow_down_the_creation(world: World) -> None:
+def test_conflict_over_the_finalizer_does_not_slow_down_the_creation(world: World) -> None:
     world.apply(EtcdClusterSpec.model_validate({"members": 3, "storage": {"deletionPolicy": "Delete"}}))
-    run_until_exists(world, "StatefulSet", "a")
-    world.tick()
-    run(world, 2)  # The bootstrap and the members are recorded before the claims get their owner.
-    world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {"provisioner": "done"}}})
-    assert "patch PersistentVolumeClaim" in world.reconcile(watch_lags=True)
+    run_until_exists(world, "ConfigMap", "a-config")
+    world.edit("EtcdCluster", "a", {"metadata": {"labels": {"synced": "true"}}})
+    assert "patch EtcdCluster" in world.reconcile(watch_lags=True)
     assert world.operator.result.requeue_after == CONFLICT_RETRY_SECONDS
-    for _ in range(20):
+    reads = 0
+    for _ in range(30):
         run(world, 1)
-        assert world.operator.kube.reads == 0
+        reads += world.operator.kube.reads
     assert condition(world, "Ready")["status"] == "True"
+    assert reads == 3 + 13  # The members' claims, and the objects and bindings before the bootstrap is recorded.
 
 
 def test_restarted_operator_observes_a_healthy_cluster_without_requests(world: World) -> None:

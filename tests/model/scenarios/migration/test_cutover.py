@@ -3,6 +3,7 @@
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
+from model.scenarios.builders_access import bind
 from model.scenarios.builders_migration import checked_migration, migration_in
 from model.simulator.migration_world import KUBEADM, MigrationWorld
 from model.simulator.operator import Fault, fault_positions
@@ -154,6 +155,15 @@ def test_source_stays_fenced_if_the_target_is_deleted_after_the_commit() -> None
     world.delete("EtcdMigration", "m")
     world.run_until(lambda: world.migration is None)
     assert world.source.fences
+
+
+def test_cutover_finishes_while_the_deletion_of_the_target_waits() -> None:
+    world = migration_in("Switching")
+    bind(world, "api", "/registry", arguments=["--etcd-servers=https://a.ns.svc:2379"])
+    world.step_target()
+    world.delete("EtcdCluster", "a")
+    assert world.cluster is not None
+    world.assert_completed()
 
 
 def test_node_that_fails_after_the_commit_delays_only_the_completion() -> None:

@@ -17,10 +17,9 @@ from etcd_operator.clients.kube.errors import Conflict, Forbidden, TooLarge
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.resources import FINALIZER
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.core.apiserver.served_data import ApiServer
-from etcd_operator.core.kube.names import Manifest, object_labels
+from etcd_operator.core.kube.names import BINDING_FINALIZER, Manifest, object_labels
 from etcd_operator.runtime.controller import Key, Result
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
@@ -246,6 +245,18 @@ def test_repeated_drift_does_not_block_ca_rotation(kube: FakeKube, reconcile: Re
     assert "patch Deployment api" in kube.writes
 
 
+def test_deleted_cluster_keeps_its_binding_and_accepts_no_new_one(kube: FakeKube, reconcile: ReconcileRunner) -> None:
+    reconcile(4)
+    kube.put("EtcdCluster", "a", {**cluster(), "metadata": {"deletionTimestamp": "2026-11-30T00:00:00Z"}})
+    kube.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated CA"}))
+    kube.events.clear()
+    reconcile(3)
+    assert [event.split(":")[0] for event in kube.events] == ["Configured", "RollingOut", "Bound"]
+    kube.put("ApiServerBinding", "b", binding(target={"manual": {}}))
+    reconcile(3)
+    assert bound_reason(kube) == "ClusterNotFound"
+
+
 def test_ca_rotation_is_reported_as_rollout(kube: FakeKube, reconcile: ReconcileRunner) -> None:
     reconcile(4)
     kube.events.clear()
@@ -347,7 +358,7 @@ def test_deleting_refused_binding_leaves_workload_unchanged(kube: FakeKube, reco
     reconcile(4)
     before = arguments(kube)
     assert URL in before[0]
-    later = {"uid": "later", "finalizers": [FINALIZER], "deletionTimestamp": "2026-11-30T00:00:00Z"}
+    later = {"uid": "later", "finalizers": [BINDING_FINALIZER], "deletionTimestamp": "2026-11-30T00:00:00Z"}
     kube.put(
         "ApiServerBinding", "b", {**binding(clusterRef={"name": "e2"}, deletionPolicy="Revert"), "metadata": later}
     )

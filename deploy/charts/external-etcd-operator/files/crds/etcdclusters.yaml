@@ -219,7 +219,7 @@ spec:
                       description: |-
                         What happens to member volumes when the EtcdCluster is deleted or scaled down.
 
-                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires.
+                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires. The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes.
                       type: string
                       enum:
                         - Retain
@@ -3357,7 +3357,7 @@ spec:
                   description: |-
                     Conditions of the cluster.
 
-                    Ready: the cluster is healthy, the spec is applied, and the client Secret and Service can be used. Ready is Unknown while Available is Unknown. A paused cluster is not Ready, even if it is healthy. Available: clients can read and write. Progressing: a change is in progress. Degraded: a problem needs attention. UpToDate: the members and proxies use the templates of the running operator version. It does not affect Ready. SpecWarning: a setting has no effect or does not fit another one. It is omitted if there is no warning.
+                    Ready: the cluster is healthy, the spec is applied, and the client Secret and Service can be used. Ready is Unknown while Available is Unknown. A paused cluster is not Ready, even if it is healthy. Available: clients can read and write. Progressing: a change is in progress. Degraded: a problem needs attention. UpToDate: the members and proxies use the templates of the running operator version. It does not affect Ready. SpecWarning: a setting has no effect or does not fit another one. It is omitted if there is no warning. DeletionBlocked: the cluster was deleted, and keeps running because a binding uses it. It is omitted otherwise.
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -1,7 +1,7 @@
 - apiGroups: [externaletcd.io]
   resources: [etcdclusters]
   verbs: [get, list, watch]
-# patch: set the finalizer for client Secret copies (spec.clients) and the restore request annotation.
+# patch: set the finalizers and the restore request annotation.
 # create: used only for an EtcdRestore with spec.newCluster.
 - apiGroups: [externaletcd.io]
   resources: [etcdclusters]

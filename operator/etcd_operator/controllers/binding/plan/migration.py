@@ -23,7 +23,7 @@ from etcd_operator.controllers.binding.plan.control_plane import api_server_cont
 from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent
 from etcd_operator.controllers.binding.plan.kubeadm_config import overriding_flags
 from etcd_operator.controllers.binding.plan.messages import cluster_name, waiting_reason
-from etcd_operator.controllers.binding.resources import AGENT_FENCE_ANNOTATION, FINALIZER, agent_name
+from etcd_operator.controllers.binding.resources import AGENT_FENCE_ANNOTATION, agent_name
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation
 from etcd_operator.core.apiserver import arguments
@@ -32,6 +32,7 @@ from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, Cutover, Task
 from etcd_operator.core.helper.settings import helper_problems
 from etcd_operator.core.helper.status import has_finished
+from etcd_operator.core.kube.names import BINDING_FINALIZER
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
 
@@ -98,7 +99,7 @@ def plan_withdrawal(observed: Observation) -> tuple[AgentStep, ...] | None:
 
     The agents are kept after the EtcdCluster has opened, because a node that is down needs its agent to switch later.
     """
-    if FINALIZER not in observed.binding.metadata.finalizers:  # It is set before the first agent starts.
+    if BINDING_FINALIZER not in observed.binding.metadata.finalizers:  # It is set before the first agent starts.
         return ()
     if observed.control_plane is None:
         return None

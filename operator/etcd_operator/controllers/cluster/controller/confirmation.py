@@ -13,7 +13,7 @@ The step that records the cluster ID at the end of the bootstrap is always confi
 """
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan import bootstrap, workload
+from etcd_operator.controllers.cluster.plan import bootstrap, deletion, workload
 from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
 from etcd_operator.controllers.cluster.plan.common.steps import (
     Annotate,
@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     IssueCA,
     IssueLeaf,
     Plan,
-    SetOwner,
+    SetFinalizers,
     Step,
 )
 from etcd_operator.controllers.cluster.plan.dependencies import Rule
@@ -29,13 +29,14 @@ from etcd_operator.controllers.cluster.plan.storage import claims
 from etcd_operator.controllers.cluster.plan.tls import reload
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.names import CLUSTER_FINALIZER
 
 #: These rules are exempt for every cluster. Their annotations only wake the StatefulSet controller or the kubelet.
 _WAKE_UP_RULES: tuple[Rule, ...] = (workload.retry_pod_creation, reload.refresh_certificates)
 #: The rules that are exempt for a new cluster, in their order.
 _CREATION_RULES: tuple[Rule, ...] = (
+    deletion.sync_finalizer,
     claims.record_volumes,
-    claims.own_volumes,
     reload.issue_certificates,
     workload.sync_workload,
     workload.sync_supporting_objects,
@@ -89,9 +90,8 @@ def _is_creation_step(state: ClusterState, plan: Plan, step: Step) -> bool:
     match step:
         case IssueCA():
             return not state.desired.bootstrapped
-        case SetOwner():
-            # Without this Service, no client has written to the volume yet.
-            return state.desired.names.client_service not in state.observed.objects.services
+        case SetFinalizers():
+            return CLUSTER_FINALIZER in step.finalizers
         case Apply(absent=True) if plan.rule == workload.sync_workload.__name__:
             return not state.desired.bootstrapped  # Afterward, someone must have deleted the object.
         case _:

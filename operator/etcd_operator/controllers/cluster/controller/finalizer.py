@@ -1,25 +1,46 @@
-"""Cleans up a deleted EtcdCluster's client Secrets in other namespaces.
+"""Finishes the deletion of an EtcdCluster. `plan.deletion` explains how a cluster is prepared for it.
 
-A finalizer blocks the deletion until the Secrets are deleted. If the cleanup keeps failing for a minute, the operator
+The first finalizer waits until no binding uses the cluster, and then applies `spec.storage.deletionPolicy`. It never
+waits in a terminating namespace. Nothing here parses the spec or contacts a member.
+
+The second finalizer deletes the client Secrets in other namespaces. If that keeps failing for a minute, the operator
 emits an event and removes the finalizer anyway. A Secret also counts as deleted if it or its namespace does not exist,
 or if only another controller's finalizer keeps it.
 """
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 
 import structlog
 
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import KubeError, LeadershipLost, NotFound
+from etcd_operator.clients.kube.domain import cluster_domain
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.metadata import ensure_finalizer
-from etcd_operator.clients.kube.resources import SECRETS
+from etcd_operator.clients.kube.resources import CLUSTER_KINDS, CONFIGMAPS, ETCDCLUSTERS, SECRETS
+from etcd_operator.controllers.cluster.observe.bindings import find_accepted_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
+from etcd_operator.controllers.cluster.state.deletion import (
+    has_delete_policy,
+    is_deleted_with_cluster,
+    orphan_witnesses,
+    was_orphaned,
+)
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
-from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER, CLIENT_UID, Manifest
+from etcd_operator.controllers.cluster.state.ownership import CLAIM, belongs_to_cluster
+from etcd_operator.core.kube.names import (
+    CLIENT_COPIES_FINALIZER,
+    CLIENT_UID,
+    CLUSTER_FINALIZER,
+    MAX_MEMBERS,
+    Manifest,
+    Names,
+)
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.clock import Clock
+from etcd_operator.runtime.controller import Context
 
 log = structlog.get_logger(__name__)
 
@@ -28,6 +49,94 @@ CLEANUP_TIMEOUT_SECONDS = 60.0
 
 
 class ClusterFinalizer:
+    """Waits for an EtcdCluster's bindings, applies its deletion policy, then removes its finalizer."""
+
+    def __init__(self, context: Context) -> None:
+        self._kube = context.kube
+        self._cache = context.cache
+        self._events = context.events
+        self._watch_namespaces = context.settings.watch_namespaces
+        self._domain = context.settings.cluster_domain or cluster_domain()
+
+    async def must_wait(self, raw: Manifest) -> bool:
+        """Whether a binding still uses the deleted EtcdCluster, and its namespace is not terminating."""
+        if not await find_accepted_bindings(self._cache, self._watch_namespaces, raw, refresh=True):
+            return False
+        names = self._names(KubeObject(raw))
+        in_use = await self._kube.get(CONFIGMAPS, names.namespace, names.in_use)
+        # A terminating namespace deletes the ConfigMap. While it exists, there is no need to ask.
+        is_intact = in_use is not None and not KubeObject(in_use).is_terminating
+        return is_intact or not await is_namespace_terminating(self._kube, names.namespace)
+
+    async def finalize(self, raw: Manifest) -> None:
+        """Delete what the garbage collector does not, and remove the finalizer. Raises `KubeError`."""
+        cluster = KubeObject(raw)
+        names = self._names(cluster)
+        objects = await self._read(cluster, [*orphan_witnesses(names), ("ConfigMap", names.in_use)])
+        is_orphaned = was_orphaned(cluster.metadata["finalizers"], names, cluster.uid, objects)
+        if has_delete_policy(cluster) and is_orphaned:
+            message = "The volumes are kept, because the cluster's objects have no owner, as after --cascade=orphan."
+            self._events.emit(raw, "Normal", "RetainingVolume", message)
+        elif has_delete_policy(cluster):
+            await self._delete_data(cluster, objects)
+        # After an orphan deletion, the in-use ConfigMap stays. It keeps the objects that the operator adopted again.
+        if not is_orphaned:
+            await self._delete(live for live in objects if live.name == names.in_use)
+        with suppress(NotFound):
+            await ensure_finalizer(self._kube, raw, CLUSTER_FINALIZER, wanted=False)
+
+    async def _delete_data(self, cluster: KubeObject, objects: list[KubeObject]) -> None:
+        names = self._names(cluster)
+        claims = await self._read(cluster, [(CLAIM, names.claim(member)) for member in names.members(MAX_MEMBERS)])
+        current = await self._kube.get(ETCDCLUSTERS, names.namespace, names.name)
+        if current is None or current["metadata"]["resourceVersion"] != cluster.metadata["resourceVersion"]:
+            raise Conflict(status=409, reason="Conflict", message="the EtcdCluster changed during its deletion")
+        # The StatefulSet would recreate a claim, and a new EtcdCluster must not find the records of deleted data.
+        await self._delete(live for live in objects if live.name in (names.stateful_set, names.config_map))
+        await self._delete(claim for claim in claims if is_deleted_with_cluster(cluster, names, claim))
+
+    async def _read(self, cluster: KubeObject, wanted: Iterable[tuple[str, str]]) -> list[KubeObject]:
+        """Return those of the objects, given by kind and name, that exist and belong to the cluster."""
+        names = self._names(cluster)
+        reads = (self._kube.get(CLUSTER_KINDS[kind], names.namespace, name) for kind, name in wanted)
+        existing = [KubeObject(raw) for raw in await asyncio.gather(*reads) if raw]
+        return [live for live in existing if belongs_to_cluster(live, names, cluster.uid)]
+
+    async def _delete(self, objects: Iterable[KubeObject]) -> None:
+        for live in objects:
+            if not live.is_terminating:
+                await self._kube.delete(CLUSTER_KINDS[live.kind], live.namespace, live.name, uid=live.uid)
+                log.info("cluster.object_deleted", object=f"{live.kind} {live.name}")
+
+    def _names(self, cluster: KubeObject) -> Names:
+        return Names(name=cluster.name, namespace=cluster.namespace, domain=self._domain)
+
+
+async def is_namespace_terminating(kube: Kube, namespace: str) -> bool:
+    """Ask with a dry run, which needs no permission to read Namespaces. Any other failure counts as False."""
+    probe = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "namespace-check", "namespace": namespace}}
+    try:
+        await kube.create(probe, dry_run=True)
+    except KubeError as error:
+        return isinstance(error, Forbidden) and error.namespace_terminating
+    return False
+
+
+async def release_terminating_namespace(kube: Kube, namespace: str) -> bool:
+    """If the namespace is terminating, remove the finalizer from all its EtcdClusters and return True.
+
+    Kubernetes deletes the pods of a namespace first, and then all other objects at once. If those include the operator
+    or its Role, nobody can remove a finalizer afterward. Raises `KubeError`.
+    """
+    if not await is_namespace_terminating(kube, namespace):
+        return False
+    for raw in await kube.list(ETCDCLUSTERS, namespace):
+        with suppress(NotFound):
+            await ensure_finalizer(kube, raw, CLUSTER_FINALIZER, wanted=False)
+    return True
+
+
+class CopiesFinalizer:
     """Deletes an EtcdCluster's Secret copies in other namespaces, then removes its finalizer."""
 
     def __init__(self, kube: Kube, events: EventRecorder, clients: ClientObserver, clock: Clock) -> None:

@@ -16,10 +16,15 @@ import structlog
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
+from etcd_operator.clients.kube.resources import APISERVERBINDINGS
 from etcd_operator.controllers.cluster.controller.cache_trust import CacheTrust
 from etcd_operator.controllers.cluster.controller.confirmation import is_creation_status, needs_confirmation
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
-from etcd_operator.controllers.cluster.controller.finalizer import ClusterFinalizer
+from etcd_operator.controllers.cluster.controller.finalizer import (
+    ClusterFinalizer,
+    CopiesFinalizer,
+    release_terminating_namespace,
+)
 from etcd_operator.controllers.cluster.controller.fleet import Fleet
 from etcd_operator.controllers.cluster.controller.health_check import HealthCheck
 from etcd_operator.controllers.cluster.controller.polling import (
@@ -55,6 +60,7 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
     write_of,
 )
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, Operation, Outcome, Plan
+from etcd_operator.controllers.cluster.plan.deletion import sync_finalizer
 from etcd_operator.controllers.cluster.plan.findings import collect_findings
 from etcd_operator.controllers.cluster.plan.maintenance.triggers import Thresholds
 from etcd_operator.controllers.cluster.plan.phases import decide
@@ -68,7 +74,8 @@ from etcd_operator.controllers.cluster.status.events import events_for_status_ch
 from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.kube.names import Manifest, binding_namespaces
+from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest, binding_namespaces
+from etcd_operator.core.kube.shards import referenced_cluster
 from etcd_operator.core.pki.inspection import PKIError
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
@@ -148,7 +155,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._clients = ClientObserver(
             context.kube, context.cache, namespaces=context.settings.watch_namespaces, clock=context.clock
         )
-        self._finalizer = ClusterFinalizer(context.kube, context.events, self._clients, context.clock)
+        self._finalizer = ClusterFinalizer(context)
+        self._copies_finalizer = CopiesFinalizer(context.kube, context.events, self._clients, context.clock)
         self._templates = TemplateCheck(context.kube, context.clock)
         self._fleet = Fleet(context)
 
@@ -192,14 +200,28 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         waiting clusters that may now start theirs.
         """
         if key.kind == "ApiServerBinding":
-            return super().dependents(_any_binding(key.namespace))
+            return {cluster for alias in self._binding_keys(key) for cluster in self._dependents.get(alias, ())}
         if key.kind != self.kind:
             return super().dependents(key)
         return [Key(self.kind, *name) for name in self._fleet.next_clusters()]
 
+    def _binding_keys(self, binding: Key) -> Iterable[Key]:
+        """Return the dependency keys that a change of the binding triggers."""
+        yield from (binding, _any_binding(binding.namespace))
+        for entry in self._cache.entries(APISERVERBINDINGS, binding.namespace, name=binding.name):
+            if entry.content:
+                yield _any_binding_of(binding.namespace, referenced_cluster(entry.parse()))
+
     async def finalize(self, memory: ClusterMemory, raw: Manifest) -> Result:
+        """Reconcile as usual while a binding uses the cluster. Then clean up, with one finalizer at a time."""
+        if CLUSTER_FINALIZER in raw["metadata"].get("finalizers", ()):
+            if not memory.namespace_terminating and await self._finalizer.must_wait(raw):
+                result = await self._sync_live(memory, raw)
+                return Result(requeue_after=0.0) if memory.namespace_terminating else result
+            await self._finalizer.finalize(raw)
+            return Result(requeue_after=0.0)
         self._fleet.forget(memory.key.namespace, memory.key.name)
-        finalized = await self._finalizer.finalize(raw)
+        finalized = await self._copies_finalizer.finalize(raw)
         return Result(requeue_after=None if finalized else FINALIZE_POLL_SECONDS)
 
     async def release(self, memory: ClusterMemory) -> None:
@@ -215,6 +237,10 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             return Result()
         current = await self._read_and_evaluate(memory, raw, recent, refresh=True)
         memory.cache_trust.on_live_evaluation(has_unwatched_objects=current.live.has_unwatched_objects)
+        if _may_be_in_terminating_namespace(current):
+            memory.namespace_terminating = await release_terminating_namespace(self._kube, memory.key.namespace)
+            if memory.namespace_terminating:
+                return Result()
         return await self._execute(await self._with_recent_responses(current))
 
     async def _with_recent_responses(self, current: Evaluation) -> Evaluation:
@@ -515,6 +541,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
 
 def _dependencies(live: ObservedObjects, observed: Observation) -> Iterable[Key]:
+    location = (live.names.namespace, live.names.name)
+    yield from (_any_binding_of(namespace, location) for namespace in binding_namespaces(live.raw))
+    yield from (Key("ApiServerBinding", *name.split("/")) for name in observed.accepted_bindings or ())
     if backup := bootstrap_backup_name(live.cluster):
         yield Key("EtcdBackup", live.names.namespace, backup)
     if observed.consumers is not None:
@@ -526,6 +555,19 @@ def _dependencies(live: ObservedObjects, observed: Observation) -> Iterable[Key]
 def _any_binding(namespace: str) -> Key:
     """Return the key that stands for all bindings of a namespace, including those that do not exist yet."""
     return Key("ApiServerBinding", namespace, "")
+
+
+def _any_binding_of(namespace: str, cluster: tuple[str, str]) -> Key:
+    """Return the key that stands for the existing bindings of a namespace that refer to one EtcdCluster."""
+    return Key("ApiServerBinding", namespace, "/".join(cluster))
+
+
+def _may_be_in_terminating_namespace(current: Evaluation) -> bool:
+    """Whether a cluster that has or gets the finalizer has lost all its pods, as when its namespace is deleted."""
+    cluster = current.live.cluster
+    has_finalizer = CLUSTER_FINALIZER in cluster.metadata.finalizers or current.plan.rule == sync_finalizer.__name__
+    has_pods = any(not pod.is_terminating for pod in current.live.objects.pods.values())
+    return has_finalizer and cluster.status.bootstrap is not None and not has_pods
 
 
 def _is_status_outdated(live: ObservedObjects, new: EtcdClusterStatus) -> bool:

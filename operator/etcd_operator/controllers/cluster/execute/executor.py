@@ -126,9 +126,9 @@ async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> 
         case steps.Annotate():
             metadata: Manifest = {"uid": step.uid, "annotations": dict(step.annotations), "labels": dict(step.labels)}
             await kube.patch(CLUSTER_KINDS[step.kind], namespace, step.name, {"metadata": metadata}, kind="merge")
-        case steps.SetOwner():
+        case steps.SetOwners():
             metadata = {"uid": step.uid, "resourceVersion": step.resource_version, "ownerReferences": list(step.owners)}
-            await kube.patch(PVCS, namespace, step.claim, {"metadata": metadata}, kind="merge")
+            await kube.patch(CLUSTER_KINDS[step.kind], namespace, step.name, {"metadata": metadata}, kind="merge")
         case steps.Delete():
             await _delete(executor, namespace, step)
         case steps.ExpandVolume():

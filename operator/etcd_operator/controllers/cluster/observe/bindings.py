@@ -1,7 +1,7 @@
 """Reads the ApiServerBindings of a cluster.
 
-The results show which API servers are running, need an etcd user, do not trust the current CAs yet, or still use the
-URL of a removed member.
+The results show which API servers are running, delay a deletion, need an etcd user, do not trust the current CAs yet,
+or still use the URL of a removed member.
 """
 
 import re
@@ -11,6 +11,7 @@ import structlog
 
 from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
 from etcd_operator.clients.kube.errors import KubeError
+from etcd_operator.controllers.cluster.state.deletion import is_accepted
 from etcd_operator.controllers.cluster.state.observation import Objects, ObservedBinding
 from etcd_operator.core.apiserver.identity import BindingIdentity, client_secret_of
 from etcd_operator.core.kube.names import Manifest, binding_namespaces
@@ -99,6 +100,19 @@ async def find_active_bindings(
         f"{binding.namespace}/{binding.name}" for binding in map(KubeObject, listed.items) if _is_active(binding)
     ]
     return tuple(sorted(active))
+
+
+async def find_accepted_bindings(
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
+) -> tuple[str, ...]:
+    """Return, as "namespace/name", the bindings that a deletion of the cluster waits for.
+
+    A namespace whose bindings cannot be read is returned as "namespace/*".
+    """
+    listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+    unreadable = [f"{namespace}/*" for namespace in listed.oversized | listed.forbidden]
+    accepted = [binding for binding in map(KubeObject, listed.items) if is_accepted(binding, KubeObject(cluster))]
+    return tuple(sorted([*unreadable, *(f"{binding.namespace}/{binding.name}" for binding in accepted)]))
 
 
 def _is_active(binding: KubeObject) -> bool:

@@ -1,6 +1,6 @@
 """Combines an EtcdCluster's Kubernetes objects and its members' responses into an `Observation`.
 
-Nodes, PersistentVolumes, bindings and restore data are read only when the cluster's state requires them.
+Nodes, PersistentVolumes and restore data are read only when the cluster's state requires them.
 """
 
 import asyncio
@@ -8,7 +8,10 @@ import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+import structlog
+
 from etcd_operator.clients.kube.domain import cluster_domain
+from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
 from etcd_operator.controllers.cluster.observe.backups import is_backup_running
@@ -24,8 +27,10 @@ from etcd_operator.controllers.cluster.state.diagnosis import diagnose_schedulin
 from etcd_operator.controllers.cluster.state.observation import Node, Observation, Placement
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
 from etcd_operator.runtime.controller import Context
+
+log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +132,7 @@ class Observer:
             answered_at=responses.answered_at,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,
+            accepted_bindings=await self._find_accepted_bindings(live, refresh=refresh),
             consumers=consumers,
             api_server_uses=uses,
             warning_events=live.warning_events,
@@ -198,6 +204,15 @@ class Observer:
             return recent
         answers = await self._members.query(live)
         return Responses(answers, self._clock.monotonic())
+
+    async def _find_accepted_bindings(self, live: ObservedObjects, *, refresh: bool) -> tuple[str, ...] | None:
+        """Read from the cache unless the cluster has the finalizer, because only its removal needs certainty."""
+        is_live = refresh and CLUSTER_FINALIZER in live.cluster.metadata.finalizers
+        try:
+            return await bindings.find_accepted_bindings(self._cache, self._watch_namespaces, live.raw, refresh=is_live)
+        except KubeError as error:
+            log.info("bindings.list_failed", error=str(error))
+            return None
 
     async def _find_outdated_bindings(self, live: ObservedObjects, *, refresh: bool) -> tuple[str, ...]:
         ca = parse_stored_ca("client", live.objects.secret_data(live.names.client_ca))

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Set
 
 from etcd_operator.controllers.cluster.plan import (
     bootstrap,
+    deletion,
     downgrade,
     helpers,
     hibernation,
@@ -94,7 +95,6 @@ _WHILE_HIBERNATED: Set[Rule] = {
     hibernation.resume,
     bootstrap.wait_for_valid_spec,
     workload.initialize_cluster,
-    claims.own_volumes,
     reload.issue_certificates,
     requests.sync_certificate_requests,
     workload.sync_workload,
@@ -119,7 +119,11 @@ _AFTER_RESUME: Set[Rule] = {replacement.replace_member_on_deleted_node, staging.
 
 #: For each rule, the later rules that are skipped while one of its writes is rejected.
 _DEPENDENTS: Mapping[Rule, Set[Rule]] = {
-    claims.release_volumes: set(),
+    deletion.sync_finalizer: set(),
+    # With a second owner but no marker, nothing would show an orphan deletion.
+    deletion.create_orphan_marker: {deletion.protect_objects},
+    deletion.protect_objects: set(),
+    deletion.release_objects: set(),
     retention.delete_cleanup_pods: set(),
     staging.clean_up_staging_pods: set(),
     helpers.delete_outdated_helper_pods: set(),
@@ -181,6 +185,8 @@ def blocked_by_rule(state: ClusterState, rule: Rule, later: Set[Rule]) -> Set[Ru
     """Return the rules that must wait while a write of `rule` is rejected. `later` are all rules after it."""
     if _leaves_pods_unable_to_start(state, rule):
         blocked = later - _INDEPENDENT_OF_PODS if state.desired.bootstrapped else later
+    elif rule is deletion.create_orphan_marker and deletion.is_orphaned(state.observed):
+        blocked = later  # They would adopt the objects again, which erases the only evidence.
     elif rule in _DEPENDENTS:
         blocked = _DEPENDENTS[rule]
     elif workload.initialize_cluster in {rule, *later}:

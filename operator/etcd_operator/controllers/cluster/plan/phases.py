@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.controllers.cluster.plan import (
     bootstrap,
+    deletion,
     downgrade,
     helpers,
     hibernation,
@@ -39,9 +40,12 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 Phase = tuple[Rule, ...]
 
-#: Decides whether the operator may act. Claims are released and helper pods are deleted even while it is paused.
+#: Decides whether the operator may act. Even while it is paused, it prepares for a deletion and deletes helper pods.
 PREFLIGHT: Phase = (
-    claims.release_volumes,
+    deletion.sync_finalizer,
+    deletion.create_orphan_marker,
+    deletion.protect_objects,
+    deletion.release_objects,
     workload.stop_copied_workloads,
     workload.halt_when_blocked,
     retention.delete_cleanup_pods,
@@ -73,7 +77,6 @@ BOOTSTRAP: Phase = (
     bootstrap.restart_stuck_bootstrap,
     claims.record_volumes,
     workload.initialize_cluster,
-    claims.own_volumes,
     reload.issue_certificates,
     requests.sync_certificate_requests,
 )

@@ -275,6 +275,8 @@ class Observation:
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)
     #: During a client CA rotation, the bindings whose API servers do not all trust the current CAs.
     outdated_bindings: tuple[str, ...] = ()
+    #: The bindings that a deletion of the cluster waits for, as namespace/name. `None` if unknown.
+    accepted_bindings: tuple[str, ...] | None = ()
     #: Read only while `spec.hibernation` is Enabled and a member has a pod. `None` if unknown.
     consumers: ClusterConsumers | None = None
     #: Read only until the status records the bootstrap, and not if the user has accepted other data.

@@ -67,8 +67,6 @@ def _step_event(step: steps.Step, operation: Operation | None, *, published: boo
             return normal("DisablingDowngrade", "Disabling the downgrade in etcd.")
         case steps.RetainVolume():
             return normal("RetainingVolume", f"Setting the reclaim policy of PersistentVolume {step.volume} to Retain.")
-        case steps.SetOwner() if published:
-            return normal("Applying", f"Updating the owner of PersistentVolumeClaim {step.claim}.")
         case steps.Annotate() if operation is Operation.RETIRE_VOLUMES:
             return normal("RetainingVolume", f"Retaining PersistentVolumeClaim {step.name}.")
         case steps.Annotate() if step.kind == "Pod" and step.labels:
@@ -125,7 +123,7 @@ def _backup_not_restored_event(before: EtcdClusterStatus | None, after: EtcdClus
 
 
 def _condition_event(old: Condition | None, new: Condition) -> Event | None:
-    if new.type == "SpecWarning":  # One reason covers several warnings, so a new message is a new warning.
+    if new.type in ("SpecWarning", "DeletionBlocked"):  # One reason covers several causes, which the message names.
         is_new = old is None or old.message != new.message
         return Event(type="Warning", reason=new.reason, message=new.message) if is_new else None
     if old is not None and (old.status, old.reason) == (new.status, new.reason):

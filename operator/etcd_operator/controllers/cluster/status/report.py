@@ -35,6 +35,7 @@ from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.access_control import access_control_status
 from etcd_operator.controllers.cluster.status.available import available_condition
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
+from etcd_operator.controllers.cluster.status.deletion import deletion_condition
 from etcd_operator.controllers.cluster.status.operator_rollout import evaluate_operator_rollout
 from etcd_operator.controllers.cluster.status.progressing import (
     first_member_problem,
@@ -77,6 +78,9 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         ready = replace(ready, message=sentences(ready.message, note))
     if findings.hibernation_blocker and findings.hibernation_blocker.message not in ready.message:
         ready = replace(ready, message=sentences(ready.message, findings.hibernation_blocker.message))
+    deletion = deletion_condition(state.observed)
+    if deletion:
+        ready = replace(ready, message=sentences(ready.message, deletion.message))
     leader = members.leader
     voters = members.voter_count
     external = external_member_urls(observed, desired.client_scheme, [member.name for member in members.members])
@@ -109,7 +113,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         restore=_restore(state, findings.restore, outcome),
         restore_history=findings.restore_history,
         conditions=conditions(
-            (ready, available, progressing, degraded, up_to_date, *([warning] if warning else [])),
+            (ready, available, progressing, degraded, up_to_date, *filter(None, (warning, deletion))),
             observed.cluster.status.conditions,
             generation=observed.cluster.metadata.generation,
             at=observed.at,

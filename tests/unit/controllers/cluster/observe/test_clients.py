@@ -13,7 +13,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Unavailable
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import SECRETS, Resource
-from etcd_operator.controllers.cluster.controller.finalizer import CLEANUP_TIMEOUT_SECONDS, ClusterFinalizer
+from etcd_operator.controllers.cluster.controller.finalizer import CLEANUP_TIMEOUT_SECONDS, CopiesFinalizer
 from etcd_operator.controllers.cluster.observe.clients import CLIENT_CACHE_TTL_SECONDS, ClientObserver
 from etcd_operator.controllers.cluster.state.observation import DeliveryRejection, NamespacedName, ObservedClientSecrets
 from etcd_operator.core.kube import names as n
@@ -258,11 +258,11 @@ def finalizers(stub: Stub) -> list[str]:
     return result
 
 
-def make_finalizer(stub: Stub, events: Events) -> ClusterFinalizer:
-    return ClusterFinalizer(cast(Kube, stub), cast(EventRecorder, events), observer(stub), stub.clock)
+def make_finalizer(stub: Stub, events: Events) -> CopiesFinalizer:
+    return CopiesFinalizer(cast(Kube, stub), cast(EventRecorder, events), observer(stub), stub.clock)
 
 
-def run_finalizer(stub: Stub, cluster_finalizer: ClusterFinalizer) -> bool:
+def run_finalizer(stub: Stub, cluster_finalizer: CopiesFinalizer) -> bool:
     raw = stub.objects["EtcdCluster", "ns", "a"]
     assert isinstance(raw, dict)
     return asyncio.run(cluster_finalizer.finalize({**raw, "apiVersion": API_VERSION}))

@@ -138,13 +138,14 @@ async def observe_repeatedly(kube: NodePortApi, *refresh: bool) -> list[Observat
         ((), "Internal", False),
     ],
 )
-def test_bindings_are_read_only_for_obsolete_member_services(
+def test_server_urls_are_read_only_for_obsolete_member_services(
     members: tuple[str, ...], access: str, reads: bool
 ) -> None:
     kube = NodePortApi(*members, access=access)
     listed = frozenset({"https://192.0.2.1:30000"}) if reads else None
     assert [item.bound_etcd_urls for item in asyncio.run(observe_repeatedly(kube, False, False, True))] == [listed] * 3
-    assert kube.asked.count("ApiServerBinding") == (3 if reads else 0)
+    # Without a watch, each observation also lists the bindings that a deletion would wait for.
+    assert kube.asked.count("ApiServerBinding") == 3 + (3 if reads else 0)
 
 
 def test_unreadable_nodes_are_retried_in_steady_state() -> None:

@@ -22,7 +22,6 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from support.builders import (
-    NAMES,
     NOW,
     annotated,
     claim,
@@ -43,7 +42,6 @@ from support.records import edited_record, record_fields
 from support.status import degraded_condition
 from unit.controllers.cluster.plan import test_rollout as restart
 from unit.controllers.cluster.plan.healing import test_replacement as healing
-from unit.controllers.cluster.plan.membership import test_changes as membership
 from unit.controllers.cluster.plan.recovery import test_force_new_cluster as recovery
 from unit.controllers.cluster.plan.storage import test_expansion as growth
 
@@ -94,8 +92,6 @@ def test_corruption_blocks_volume_deletion_after_scale_down() -> None:
     for name in ("a-1", "a-2"):
         observed = without_member(observed, name)
     observed = with_spec(replace(observed, answers={"a-0": observed.answers["a-0"]}), members=1)
-    for name in NAMES.members(3):
-        observed = edited(observed, "claims", f"data-{name}", membership._set_owner)
     observed = annotated(without(apply_plans(observed), "pods", "a-1", "a-2"), "claims", "data-a-0", members="a-0")
     assert deleted_claim_names(steps(observed)) == {"data-a-1", "data-a-2"}
     assert not deleted_claim_names(steps(corrupt(observed)))
@@ -106,10 +102,8 @@ def test_corruption_blocks_volume_deletion_after_scale_down() -> None:
 
 def test_volume_retained_by_quorum_recovery_is_not_deleted() -> None:
     observed = observation(members=1, storage={"deletionPolicy": "Delete"})
-    observed = edited(observed, "claims", "data-a-0", membership._set_owner)
     of_three = replace(make_desired(), cluster_id=make_state(observed).desired.cluster_id)
     retained = claim(of_three, "a-1", **{n.MEMBER_STATE: "removed"})
-    membership._set_owner(retained)
     assert not deleted_claim_names(steps(with_object(observed, "claims", retained)))
 
 

@@ -14,7 +14,6 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     IssueLeaf,
     Plan,
     RecordBootstrap,
-    SetOwner,
 )
 from etcd_operator.controllers.cluster.plan.phases import RULES
 from etcd_operator.controllers.cluster.resources.secrets import client_leaf, server_leaf
@@ -25,7 +24,6 @@ from support.builders import (
     BOOTSTRAP_TIME,
     NOW,
     TLS_OFF,
-    UID,
     annotated,
     answer,
     claim,
@@ -424,28 +422,6 @@ def test_member_is_excluded_from_service_while_foreign() -> None:
     assert [dict(step.labels) for step in plan.steps if isinstance(step, Annotate)] == [
         {"externaletcd.io/serving": "true"}
     ]
-
-
-def test_claim_ownership_follows_deletion_policy() -> None:
-    plan = plan_for(with_spec(observation(), storage={"deletionPolicy": "Delete"}))
-    assert plan.rule == "own_volumes"
-    assert [step.claim for step in plan.steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-1", "data-a-2"]
-    (owner,) = plan.steps[0].owners  # type: ignore[union-attr]
-    assert dict(owner)["uid"] == UID
-    plan = plan_for(with_spec(edited(observation(), "claims", "data-a-1", owned_by(UID)), paused=True))
-    assert plan.rule == "release_volumes"
-    assert [(step.claim, step.owners) for step in plan.steps if isinstance(step, SetOwner)] == [("data-a-1", ())]
-
-
-def test_volumes_are_released_even_while_paused() -> None:
-    plan = plan_for(edited(with_spec(observation(), paused=True), "claims", "data-a-1", owned_by(UID)))
-    assert plan.rule == "release_volumes"
-
-
-def test_a_volume_with_another_clusters_data_is_never_owned() -> None:
-    observed = with_spec(down(observation(), "a-1"), storage={"deletionPolicy": "Delete"})
-    observed = annotated(observed, "claims", "data-a-1", cluster_id="beef")
-    assert [step.claim for step in plan_for(observed).steps if isinstance(step, SetOwner)] == ["data-a-0", "data-a-2"]
 
 
 def test_members_restart_for_new_ca_only_when_leaderless_and_unready() -> None:

@@ -69,10 +69,13 @@ def _client_secret_steps(state: ClusterState, client: ClientAccess) -> Iterable[
 
 def add_copies_finalizer(state: ClusterState) -> Plan | None:
     """Add the finalizer before the first Secret is copied to another namespace."""
-    if has_copies_finalizer(state.observed.cluster) or not state.desired.bootstrapped or not allowed_copies(state):
+    cluster = state.observed.cluster
+    if has_copies_finalizer(cluster) or not state.desired.bootstrapped or not allowed_copies(state):
         return None
-    finalizers = (*state.observed.cluster.metadata.finalizers, CLIENT_COPIES_FINALIZER)
-    return _set_finalizers(state, finalizers, "Secrets will be copied to other namespaces.")
+    if cluster.metadata.deletion_timestamp:  # The API server accepts no new finalizers.
+        return None
+    finalizers = (*cluster.metadata.finalizers, CLIENT_COPIES_FINALIZER)
+    return Plan.of(SetFinalizers.of(cluster, finalizers, "Secrets will be copied to other namespaces."))
 
 
 def sync_secret_copies(state: ClusterState) -> Plan | None:
@@ -121,12 +124,4 @@ def remove_copies_finalizer(state: ClusterState) -> Plan | None:
     finalizers = tuple(
         finalizer for finalizer in observed.cluster.metadata.finalizers if finalizer != CLIENT_COPIES_FINALIZER
     )
-    return _set_finalizers(state, finalizers, "No Secret copies remain in other namespaces.")
-
-
-def _set_finalizers(state: ClusterState, finalizers: tuple[str, ...], reason: str) -> Plan:
-    metadata = state.observed.cluster.metadata
-    step = SetFinalizers(
-        uid=metadata.uid, finalizers=finalizers, resource_version=metadata.resource_version, reason=reason
-    )
-    return Plan.of(step)
+    return Plan.of(SetFinalizers.of(observed.cluster, finalizers, "No Secret copies remain in other namespaces."))

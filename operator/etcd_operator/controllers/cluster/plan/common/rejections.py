@@ -123,9 +123,9 @@ def _action(step: steps.Step | steps.Check) -> str:
             return f"apply Secret {step.desired.names.request_keys}"
         case steps.RequestCertificate():
             return f"create a CertificateRequest for Secret {step.request.leaf.secret}"
-        case steps.Annotate():
+        case steps.Annotate() | steps.SetOwners():
             return f"patch {step.kind} {step.name}"
-        case steps.SetOwner() | steps.ExpandVolume():
+        case steps.ExpandVolume():
             return f"patch PersistentVolumeClaim {step.claim}"
         case steps.RetainVolume():
             return f"patch PersistentVolume {step.volume}"

@@ -10,6 +10,7 @@ from enum import Enum, auto
 from typing import Literal, Self
 
 from etcd_operator.api.cluster.defragmentation import DefragmentingMember
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side
@@ -138,14 +139,20 @@ class Annotate:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SetOwner:
-    """Set a claim's owner references, which determine whether it is deleted with the EtcdCluster."""
+class SetOwners:
+    """Replace an object's owner references, unless the object has changed."""
 
-    claim: str
+    kind: str
+    name: str
     uid: str
     owners: tuple[Manifest, ...]
     resource_version: str
     reason: str
+
+    @classmethod
+    def of(cls, live: KubeObject, owners: tuple[Manifest, ...], reason: str) -> Self:
+        version = live.metadata["resourceVersion"]
+        return cls(kind=live.kind, name=live.name, uid=live.uid, owners=owners, resource_version=version, reason=reason)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -315,12 +322,17 @@ class DeleteCopy:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SetFinalizers:
-    """Set the EtcdCluster's finalizers, which delay its deletion until its Secret copies are deleted."""
+    """Replace the EtcdCluster's finalizers, unless it has changed."""
 
     uid: str
     finalizers: tuple[str, ...]
     resource_version: str
     reason: str
+
+    @classmethod
+    def of(cls, cluster: EtcdCluster, finalizers: tuple[str, ...], reason: str) -> Self:
+        metadata = cluster.metadata
+        return cls(uid=metadata.uid, finalizers=finalizers, resource_version=metadata.resource_version, reason=reason)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -349,10 +361,10 @@ Check = CheckDeletion | CheckReplacement | CheckApply
 MembershipStep = AddMember | RemoveMember | PromoteMember | MoveLeader
 DowngradeStep = EnableDowngrade | CancelDowngrade
 EtcdStep = MembershipStep | DowngradeStep | DisarmAlarm | Defragment | CommitDatabase | FillLog | ChangeAuth
-VolumeStep = ExpandVolume | RetainVolume | SetOwner
+VolumeStep = ExpandVolume | RetainVolume
 ClientStep = CopySecret | DeleteCopy | SetFinalizers
 CertificateStep = IssueCA | IssueLeaf | StoreRequestKeys | RequestCertificate
-Step = Apply | CertificateStep | RecordBootstrap | Annotate | Delete | VolumeStep | ClientStep | EtcdStep
+Step = Apply | CertificateStep | RecordBootstrap | Annotate | SetOwners | Delete | VolumeStep | ClientStep | EtcdStep
 
 
 class Operation(Enum):

@@ -1,4 +1,4 @@
-"""Records on each claim whose data it holds, and applies `spec.storage.deletionPolicy`.
+"""Records on each claim whose data it holds, and applies `spec.storage.deletionPolicy` after a scale-down.
 
 Claims can outlive all other objects of a cluster. Their annotations then are the only record of the cluster, and a new
 EtcdCluster of the same name uses them to adopt the data.
@@ -6,7 +6,7 @@ EtcdCluster of the same name uses them to adopt the data.
 
 from collections.abc import Mapping
 
-from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete, Plan, SetOwner, Step
+from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import (
     desired_member_names,
     member_for_requests,
@@ -18,15 +18,10 @@ from etcd_operator.controllers.cluster.plan.storage.retention import (
     retain_previous_directory,
     unexpired_directories,
 )
-from etcd_operator.controllers.cluster.resources.desired import owner_reference
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.deletion import has_never_served
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.state.records.cluster import (
-    has_data_of_other_cluster,
-    is_owned,
-    owner_uids,
-    volume_records,
-)
+from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster, volume_records
 from etcd_operator.controllers.cluster.state.records.volumes import (
     MEMBER_REMOVED,
     old_data,
@@ -108,8 +103,7 @@ def _retire_claim(state: ClusterState, member: str, claim: Claim) -> Step | None
     if should_delete and state.membership.has_corruption_alarm:
         return None  # The removed member may have the only correct data.
     if should_delete and not dirs:
-        # A claim with a cluster ID has held a member's data, even if a quorum recovery marked the member as removed.
-        never_served = not claim_annotations.get(n.CLUSTER_ID) and state.desired.uid in owner_uids(claim)
+        never_served = has_never_served(claim, state.observed.cluster.metadata.creation_timestamp)
         if not (same_cluster or never_served or _was_kept_only_for_old_data(state, claim_annotations)):
             return None
         return Delete.of(claim, f"Member {member} was removed, and spec.storage.deletionPolicy is Delete.")
@@ -132,58 +126,3 @@ def _was_kept_only_for_old_data(state: ClusterState, claim_annotations: Mapping[
         and claim_annotations.get(n.MEMBER_STATE) == MEMBER_REMOVED
     )
     return is_removed and claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) in old_data(claim_annotations)
-
-
-def release_volumes(state: ClusterState) -> Plan | None:
-    """With `deletionPolicy: Retain`, remove the EtcdCluster's owner reference from the claims.
-
-    This rule runs first, even while paused, because the EtcdCluster can be deleted at any time.
-    """
-    if state.desired.spec.storage.deletion_policy == "Delete":
-        return None
-    uid = state.desired.uid
-    return Plan.if_any(
-        _set_owners(state, claim, [owner for owner in claim.owners if owner["uid"] != uid])
-        for claim in state.observed.objects.claims.values()
-        if is_owned(state.observed, claim)
-    )
-
-
-def own_volumes(state: ClusterState) -> Plan | None:
-    """With `deletionPolicy: Delete`, make the EtcdCluster own its claims, except those with another cluster's data."""
-    desired = state.desired
-    if desired.spec.storage.deletion_policy != "Delete":
-        return None
-    cluster_owner = owner_reference(desired.names, desired.uid) | {"controller": False}
-    steps = []
-    for member in dict.fromkeys((*desired.members, *_members_with_new_claims(state))):
-        claim = state.observed.claim_of(member)
-        if claim is None or claim.is_terminating or desired.uid in owner_uids(claim):
-            continue
-        if not has_data_of_other_cluster(claim, desired.cluster_id):
-            steps.append(_set_owners(state, claim, [*claim.owners, cluster_owner]))
-    return Plan.if_any(steps)
-
-
-def _members_with_new_claims(state: ClusterState) -> list[str]:
-    """Return the members whose claims the live StatefulSet created, including members that are no longer desired."""
-    live = state.observed.stateful_set
-    if live is None or not state.desired.bootstrapped:
-        return []
-    claims, names = state.observed.objects.claims, state.desired.names
-    since = live.created_at
-    return [
-        member
-        for member in names.members(live.replicas)
-        if (claim := claims.get(names.claim(member))) and claim.created_at >= since
-    ]
-
-
-def _set_owners(state: ClusterState, claim: Claim, owners: list[n.Manifest]) -> SetOwner:
-    return SetOwner(
-        claim=claim.name,
-        uid=claim.uid,
-        owners=tuple(owners),
-        resource_version=claim.metadata["resourceVersion"],
-        reason=f"The value of spec.storage.deletionPolicy is {state.desired.spec.storage.deletion_policy}.",
-    )

@@ -298,9 +298,6 @@ def scaled_to_one(policy: str, **spec: Any) -> Observation:
     observed = without_member(with_spec(observation(storage={"deletionPolicy": policy}, **spec), members=1), "a-2")
     observed = without_member(observed, "a-1")
     observed = replace(observed, answers={"a-0": observed.answers["a-0"]})
-    if policy == "Delete":
-        for name in NAMES.members(3):
-            observed = edited(observed, "claims", f"data-{name}", _set_owner)
     observed = without(apply_plans(observed), "pods", "a-1", "a-2")
     return annotated(observed, "claims", "data-a-0", members="a-0")
 
@@ -326,12 +323,6 @@ def test_removed_members_claim_is_kept_until_old_data_expires() -> None:
     assert plan_for(observed).steps == ()
     (goes,) = plan_for(replace(observed, at=NOW + timedelta(days=7))).steps
     assert isinstance(goes, Delete)
-
-
-def _set_owner(manifest: Manifest) -> None:
-    manifest["metadata"]["ownerReferences"] = [
-        {"kind": "EtcdCluster", "uid": "uid-a", "name": "a", "controller": False}
-    ]
 
 
 # --- replacing --------------------------------------------------------------------------------------------------------

@@ -1,0 +1,32 @@
+"""Reports why the deletion of an EtcdCluster waits."""
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.kube.conditions import ConditionState
+from etcd_operator.core.problem import list_names, sentences
+
+
+def deletion_condition(observed: Observation) -> ConditionState | None:
+    """Return the DeletionBlocked condition, or None if no deletion waits."""
+    if observed.cluster.metadata.deletion_timestamp is None or not observed.accepted_bindings:
+        return None
+    bindings = [name for name in observed.accepted_bindings if not name.endswith("/*")]
+    unreadable = [name.removesuffix("/*") for name in observed.accepted_bindings if name.endswith("/*")]
+    causes = []
+    if bindings:
+        causes.append(
+            f"It is used by ApiServerBinding {list_names(bindings)}. Stop or move each API server, and then delete its"
+            " binding."
+        )
+    if unreadable:
+        causes.append(
+            f"The operator cannot list the ApiServerBindings in namespace {list_names(unreadable)}. If no API server"
+            " there uses the cluster, remove the namespace from spec.access.bindingNamespaces."
+        )
+    storage, advice = observed.cluster.spec.storage, ""
+    if storage.medium == "Memory":
+        advice = "The data is in memory, and is lost when the deletion finishes."
+    elif storage.deletion_policy == "Delete":
+        advice = "To keep the volumes, first set spec.storage.deletionPolicy to Retain."
+    message = sentences("The deletion of the EtcdCluster waits.", *causes, advice)
+    return ConditionState("DeletionBlocked", "True", Reason.IN_USE, message)

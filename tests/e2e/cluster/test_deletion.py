@@ -1,0 +1,80 @@
+"""A bound cluster survives its deletion with the real garbage collector, also while the operator is stopped."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from devtools import environment
+from devtools.environment import OPERATOR
+from devtools.kube import Cluster, Manifest
+from e2e.cluster.test_adoption import OWNED
+from e2e.framework.cluster import OPERATOR_PODS, Etcd
+
+pytestmark = pytest.mark.slow
+
+PROTECTED = (*OWNED, "deployments", "persistentvolumeclaims")
+
+
+@contextmanager
+def stopped_operator(cluster: Cluster) -> Iterator[None]:
+    cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
+    try:
+        cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
+        yield
+    finally:
+        cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=2")
+        environment.wait_for_operator(cluster)
+
+
+def live_uids(etcd: Etcd) -> set[str]:
+    objects = (item for plural in PROTECTED for item in etcd.cluster.list(plural, etcd.namespace, labels=etcd.labels))
+    live = (item["metadata"] for item in objects if "deletionTimestamp" not in item["metadata"])
+    return {metadata["uid"] for metadata in live if metadata["name"] != "a-orphan-marker"}
+
+
+def create_bound_cluster(etcd: Etcd) -> None:
+    etcd.apply(members=1, storage={"size": "1Gi", "deletionPolicy": "Delete"}, proxy={"enabled": True, "replicas": 1})
+    etcd.cluster.kubectl("-n", etcd.namespace, "wait", "etcd/a", "--for=condition=Ready", "--timeout=120s")
+    spec = {"clusterRef": {"name": "a"}, "target": {"manual": {}}}
+    binding = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "ApiServerBinding", "spec": spec}
+    etcd.cluster.apply({**binding, "metadata": {"name": "api"}}, namespace=etcd.namespace)
+
+    def has_two_owners(live: Manifest) -> bool:
+        return len(live["metadata"].get("ownerReferences", ())) == 2
+
+    etcd.cluster.wait_for_one(has_two_owners, "statefulsets", etcd.namespace, "a")
+
+
+def delete_without_operator(etcd: Etcd, cascade: str) -> None:
+    """Delete the EtcdCluster, and start the operator only after the garbage collector has finished."""
+    with stopped_operator(etcd.cluster):
+        etcd.cluster.kubectl("-n", etcd.namespace, "delete", "etcd/a", f"--cascade={cascade}", "--wait=false")
+        etcd.wait(lambda live: live["metadata"]["finalizers"] == ["externaletcd.io/cluster"], what="one finalizer")
+    etcd.wait_condition("InUse", f"{etcd.namespace}/api", timeout=60)
+
+
+def delete_binding(etcd: Etcd) -> None:
+    etcd.cluster.delete("apiserverbindings", etcd.namespace, "api")
+    etcd.cluster.wait_until_gone("etcdclusters", etcd.namespace, name="a")
+
+
+def test_bound_cluster_survives_orphan_and_foreground_deletion(etcd: Etcd) -> None:
+    create_bound_cluster(etcd)
+    etcd.put("kept", "yes")
+    etcd.delete_client_pod()
+    before = live_uids(etcd)
+    delete_without_operator(etcd, "orphan")
+    delete_binding(etcd)
+    etcd.wait_event("RetainingVolume", "--cascade=orphan")
+    assert live_uids(etcd) == before
+
+    create_bound_cluster(etcd)
+    before = live_uids(etcd)
+    delete_without_operator(etcd, "foreground")
+    assert live_uids(etcd) == before
+    assert etcd.read("kept") == "yes"
+    etcd.delete_client_pod()
+    delete_binding(etcd)
+    for plural in PROTECTED:
+        etcd.cluster.wait_until_gone(plural, etcd.namespace, labels=etcd.labels)
