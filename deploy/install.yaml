@@ -4620,8 +4620,9 @@ spec:
                           Managed: the operator issues and renews them, and clients use the Secret <name>-client.
                           Provided: the operator uses the CA in secretRef. Issuer: it requests them from the cert-manager
                           issuer in issuerRef. With Provided and Issuer, every client certificate from the same
-                          root CA is accepted, so clients of clusters that share a CA can access all of those clusters.
-                          Disabled: anyone who can reach the Service can read and write all keys; use only for testing.'
+                          root CA is accepted, so clients of clusters that share a CA can access all of those clusters;
+                          see sharedWithNamespaces. Disabled: anyone who can reach the Service can read and write
+                          all keys; use only for testing.'
                         enum:
                         - Managed
                         - Provided
@@ -4776,6 +4777,22 @@ spec:
                     x-kubernetes-validations:
                     - message: must be a duration of at least 5m, such as 720h. The units are h, m, s and ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('5m')
+                  sharedWithNamespaces:
+                    description: 'Other namespaces whose EtcdClusters may use the same issuer or provided CA, and
+                      so get full access to this one.
+
+
+                      Both clusters must list each other''s namespace. Otherwise, the later one gets no certificate
+                      from that CA, unless both use it only for peers. Removing a namespace does not affect a cluster
+                      that already uses the CA.'
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
                 x-kubernetes-validations:
                 - message: renewBefore must be shorter than certificateDuration
@@ -4910,6 +4927,41 @@ spec:
                 - clusterID
                 - id
                 type: object
+              caClaims:
+                description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has only
+                  managed CAs.
+                items:
+                  description: A cluster's use of an issuer or a provided CA.
+                  properties:
+                    issuer:
+                      description: The issuer as KIND.GROUP/NAME. Omitted for a provided CA.
+                      maxLength: 4096
+                      type: string
+                    publicKey:
+                      description: SHA-256 digest of the root CA's public key. Omitted until the issuer has answered.
+                      maxLength: 512
+                      type: string
+                    side:
+                      description: Whether the CA signs peer or client certificates.
+                      enum:
+                      - peer
+                      - client
+                      type: string
+                    state:
+                      description: 'Requested: the claim is being checked. Accepted: the cluster may use the CA.
+                        Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                      enum:
+                      - Requested
+                      - Accepted
+                      - Refused
+                      type: string
+                  required:
+                  - side
+                  - state
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
               certificates:
                 description: Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled.
                 items:

@@ -167,6 +167,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
         yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
     yield "Secret b-client", with_cluster_spec(clients=[{"name": "web"}])
     yield "Secret b-client", with_cluster_spec(access={"bindingNamespaces": ["home"]})
+    yield "Secret b-client", with_cluster_spec(tls={"sharedWithNamespaces": ["home"]})
     # A new cluster adopts the retained volumes of an earlier one.
     for tls in ({"mode": "Disabled"}, PROVIDED, ISSUED):
         yield "Secret b-client", with_tls(**tls)

@@ -27,8 +27,8 @@ class Issuer:
 class IssuerWorld(World):
     """A world with cert-manager and the issuer `corp`. `signed` counts the certificates of all issuers."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, namespace: str = "ns") -> None:
+        super().__init__(namespace)
         self.issuers = {"corp": Issuer(hierarchy(self.now))}
         self.signed = 0
 

@@ -106,7 +106,8 @@ class StoreKube:
         fields: str = "",
         metadata_only: bool = False,
         limit: int | None = None,
-        keep: Callable[[Manifest], bool] = lambda raw: True,
+        keep: Callable[[Manifest], bool] | None = None,
+        omitted_namespaces: set[str] | None = None,
     ) -> list[Manifest]:
         self.check()
         self.reads += 1
@@ -115,8 +116,8 @@ class StoreKube:
         stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)
         if namespace is not None:
             stored = [raw for raw in stored if raw["metadata"].get("namespace", namespace) == namespace]
-        manifests = [cast(Manifest, _copy(manifest)) for manifest in stored[:limit] if keep(manifest)]
-        if not metadata_only:
+        manifests = [cast(Manifest, _copy(manifest)) for manifest in stored[:limit] if not keep or keep(manifest)]
+        if not metadata_only and not keep:
             self.cache.record_read(resource, self.cache.entries(resource, namespace, labels=labels), manifests)
         return manifests
 

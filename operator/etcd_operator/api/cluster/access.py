@@ -91,7 +91,7 @@ _DNS_LABEL_PATTERN = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
 #: Common names in the operator's certificates, and "ca", which would collide with the Secret `<cluster>-client-ca`.
 RESERVED_CLIENTS = ("root", "external-etcd-operator", "ca")
 
-_Namespace = Annotated[str, Field(min_length=1, max_length=63, pattern=_DNS_LABEL_PATTERN)]
+NamespaceName = Annotated[str, Field(min_length=1, max_length=63, pattern=_DNS_LABEL_PATTERN)]
 
 
 #: By minor version, the first release without known ways to bypass permissions. Source: etcd's changelogs.
@@ -145,7 +145,7 @@ class ClientAccess(ApiModel):
     With etcd authentication enabled, the JSON gateway accepts only such certificates. The client must then log in
     with a user name and password.
     """
-    namespaces: Annotated[tuple[_Namespace, ...], Field(max_length=32, json_schema_extra=SET)] = ()
+    namespaces: Annotated[tuple[NamespaceName, ...], Field(max_length=32, json_schema_extra=SET)] = ()
     """Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
 
     Each namespace must opt in with a label whose value is the namespace of the EtcdCluster:
@@ -240,7 +240,7 @@ class AccessSpec(ApiModel):
     """Clients that may connect to the proxies and members, in addition to bound API servers. If empty, all sources are
     allowed. Traffic through a node port or load balancer may have a node's IP address as its source.
     """
-    binding_namespaces: Annotated[tuple[_Namespace, ...], Field(max_length=256, json_schema_extra=SET)] = ()
+    binding_namespaces: Annotated[tuple[NamespaceName, ...], Field(max_length=256, json_schema_extra=SET)] = ()
     """Other namespaces whose ApiServerBindings may use this cluster. They receive a copy of its client Secret."""
     member_exposure: Literal["Internal", "NodePort"] = "Internal"
     """How individual members are exposed: inside the Kubernetes cluster only (Internal), or on a port of every node

@@ -6,6 +6,8 @@ from pydantic import Field
 
 from etcd_operator.api.base import SET, ApiModel, LocalObjectReference, Rule
 from etcd_operator.api.cel import is_duration, min_duration, when_durations
+from etcd_operator.api.cluster.access import NamespaceName
+from etcd_operator.api.limits import LongText, ShortText
 from etcd_operator.api.units import Duration
 
 #: A DNS name, for RE2; the first label may be a wildcard.
@@ -48,6 +50,29 @@ class IssuerReference(ApiModel):
     def description(self) -> str:
         """The kind and name, for messages."""
         return f"{self.kind} {self.name}"
+
+    @property
+    def id(self) -> str:
+        """Identifies the issuer in a `CAClaim`."""
+        return f"{self.kind}.{self.group}/{self.name}"
+
+
+ClaimState = Literal["Requested", "Accepted", "Refused"]
+
+
+class CAClaim(ApiModel):
+    """A cluster's use of an issuer or a provided CA."""
+
+    side: Literal["peer", "client"]
+    """Whether the CA signs peer or client certificates."""
+    issuer: LongText | None = None
+    """The issuer as KIND.GROUP/NAME. Omitted for a provided CA."""
+    public_key: ShortText | None = None
+    """SHA-256 digest of the root CA's public key. Omitted until the issuer has answered."""
+    state: ClaimState
+    """Requested: the claim is being checked. Accepted: the cluster may use the CA. Refused: a cluster in another
+    namespace was using it; see spec.tls.sharedWithNamespaces.
+    """
 
 
 class PeerTLS(ApiModel):
@@ -104,7 +129,8 @@ class ClientTLS(ApiModel):
     Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses
     the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. With Provided and Issuer,
     every client certificate from the same root CA is accepted, so clients of clusters that share a CA can access all of
-    those clusters. Disabled: anyone who can reach the Service can read and write all keys; use only for testing.
+    those clusters; see sharedWithNamespaces. Disabled: anyone who can reach the Service can read and write all keys;
+    use only for testing.
     """
     secret_ref: LocalObjectReference | None = None
     """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
@@ -176,6 +202,12 @@ class TLSSpec(ApiModel):
     """TLS between members."""
     client: ClientTLS = Field(default_factory=ClientTLS)
     """TLS between clients and members."""
+    shared_with_namespaces: Annotated[tuple[NamespaceName, ...], Field(max_length=256, json_schema_extra=SET)] = ()
+    """Other namespaces whose EtcdClusters may use the same issuer or provided CA, and so get full access to this one.
+
+    Both clusters must list each other's namespace. Otherwise, the later one gets no certificate from that CA, unless
+    both use it only for peers. Removing a namespace does not affect a cluster that already uses the CA.
+    """
     certificate_duration: Annotated[Duration, min_duration("10m", "2160h")] = Duration("2160h")
     """Validity period of server, peer and client certificates."""
     renew_before: Annotated[Duration, min_duration("5m", "720h")] = Duration("720h")

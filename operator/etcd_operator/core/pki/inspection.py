@@ -293,6 +293,17 @@ def _subject_field(certificate: x509.Certificate, field: x509.ObjectIdentifier) 
     return str(attributes[0].value) if attributes else ""
 
 
+@cache_by_size
+def public_key_digest(cert_pem: bytes) -> str:
+    """Identify a CA across renewals that keep its key. Return "" if the certificate or its key is unreadable."""
+    try:
+        key = _public_key(load_certificate(cert_pem))
+    except PKIError:
+        return ""
+    encoded = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    return hashlib.sha256(encoded).hexdigest()
+
+
 def ca_bundle_digest(ca_bundle: bytes) -> str:
     """Hash a ca.crt, to detect a process that started with an outdated CA bundle."""
     return hashlib.sha256(ca_bundle).hexdigest()[:16]

@@ -24,8 +24,8 @@ OTHER = {"mode": "Issuer", "issuerRef": {"name": "other", "kind": "ClusterIssuer
 MANAGED = {"mode": "Managed"}
 CLIENT_SIDE = ("a-server", "a-client", "a-client-app")
 LEAVES = ("a-peer", *CLIENT_SIDE)
-#: The operator has one for each side, and the server certificate is issued again for the address of the Service.
-INITIAL_CERTIFICATES = len(LEAVES) + 3
+#: Each side has a probe and one for the operator. The server certificate is issued again for the Service's address.
+INITIAL_CERTIFICATES = len(LEAVES) + 5
 RENEWAL_DUE, EXPIRED = timedelta(days=61), timedelta(days=91)
 
 

@@ -185,6 +185,15 @@ def test_prefix_whose_keys_cannot_be_counted_is_not_granted(world: World, monkey
     run_until(world, lambda: states(world)[second.binding] == "Applied")
 
 
+def test_tenant_cannot_record_owners_without_limit(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcd_operator.controllers.cluster.state.access_control.MAX_PREFIX_OWNERS", 1)
+    first = start_first_tenant(world)
+    second = bind(world, "second", "/new", "blue")
+    world.settle()
+    assert "maximum" in refusal(world, second)
+    assert allows(world, first.user, "/shared/secrets/a")
+
+
 # Clients
 
 

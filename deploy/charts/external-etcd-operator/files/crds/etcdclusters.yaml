@@ -863,7 +863,7 @@ spec:
                           description: |-
                             Source of server and client certificates. Cannot be changed to or from Disabled.
 
-                            Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. With Provided and Issuer, every client certificate from the same root CA is accepted, so clients of clusters that share a CA can access all of those clusters. Disabled: anyone who can reach the Service can read and write all keys; use only for testing.
+                            Managed: the operator issues and renews them, and clients use the Secret <name>-client. Provided: the operator uses the CA in secretRef. Issuer: it requests them from the cert-manager issuer in issuerRef. With Provided and Issuer, every client certificate from the same root CA is accepted, so clients of clusters that share a CA can access all of those clusters; see sharedWithNamespaces. Disabled: anyone who can reach the Service can read and write all keys; use only for testing.
                           type: string
                           enum:
                             - Managed
@@ -975,6 +975,19 @@ spec:
                         mode: Managed
                         rotationGracePeriod: 5m
                         bindingTimeout: 10m
+                    sharedWithNamespaces:
+                      description: |-
+                        Other namespaces whose EtcdClusters may use the same issuer or provided CA, and so get full access to this one.
+
+                        Both clusters must list each other's namespace. Otherwise, the later one gets no certificate from that CA, unless both use it only for peers. Removing a namespace does not affect a cluster that already uses the CA.
+                      type: array
+                      maxItems: 256
+                      x-kubernetes-list-type: set
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     certificateDuration:
                       description: Validity period of server, peer and client certificates.
                       type: string
@@ -2936,6 +2949,41 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
+                caClaims:
+                  description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has
+                    only managed CAs.
+                  type: array
+                  maxItems: 16
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: A cluster's use of an issuer or a provided CA.
+                    type: object
+                    required:
+                      - side
+                      - state
+                    properties:
+                      side:
+                        description: Whether the CA signs peer or client certificates.
+                        type: string
+                        enum:
+                          - peer
+                          - client
+                      issuer:
+                        description: The issuer as KIND.GROUP/NAME. Omitted for a provided CA.
+                        type: string
+                        maxLength: 4096
+                      publicKey:
+                        description: SHA-256 digest of the root CA's public key. Omitted until the issuer has answered.
+                        type: string
+                        maxLength: 512
+                      state:
+                        description: 'Requested: the claim is being checked. Accepted: the cluster may use the CA.
+                          Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                        type: string
+                        enum:
+                          - Requested
+                          - Accepted
+                          - Refused
                 clientCARotation:
                   description: The client CA rotation that is in progress, if any. The Progressing condition reports
                     what it waits for.

@@ -332,8 +332,9 @@ async def _store_request_keys(executor: Executor, step: steps.StoreRequestKeys) 
 
 async def _request_certificate(executor: Executor, step: steps.RequestCertificate) -> None:
     leaf = step.request.leaf
+    key_pem = generate_key() if step.request.is_probe else step.key_pem
     csr_pem = signing_request(
-        step.key_pem, common_name=leaf.common_name, dns_names=leaf.dns_names, ip_addresses=leaf.ip_addresses
+        key_pem, common_name=leaf.common_name, dns_names=leaf.dns_names, ip_addresses=leaf.ip_addresses
     )
     name = step.request.name(step.key_pem)
     await executor.kube.create(certificate_request(step.desired, step.request, name=name, csr_pem=csr_pem))

@@ -26,12 +26,15 @@ class IssuerRequest:
         context: A hash that is part of the request's name, so that a change forces a new request. It covers the
             certificate that the issuer last signed for the operator itself. For the request that discovers the issuer's
             CA, it also covers the annotation that starts a CA rotation.
+        is_probe: The request only reveals the issuer's CA. It is for a key that is discarded, so nobody can use the
+            certificate. The stored key only makes the request's name unique.
     """
 
     leaf: LeafRequest
     issuer: IssuerReference
     lifetime: str
     context: str
+    is_probe: bool = False
 
     def name(self, key_pem: bytes) -> str:
         """Return the name of the CertificateRequest. Its spec is immutable, so each change gives another name."""

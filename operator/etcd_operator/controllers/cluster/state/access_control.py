@@ -17,11 +17,12 @@ from etcd_operator.controllers.cluster.state.desired.access import (
     is_operator_user,
     stored_identities,
 )
-from etcd_operator.controllers.cluster.state.prefix_owners import owner_changes, prefix_owners
+from etcd_operator.controllers.cluster.state.prefix_owners import MAX_PREFIX_OWNERS, owner_changes, prefix_owners
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, trusted_bundle
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, is_owner, overlaps
 from etcd_operator.core.etcd.auth import (
+    OWNER_ROLE_PREFIX,
     Access,
     AuthChange,
     AuthStore,
@@ -169,13 +170,20 @@ def _ownership_refusal(
     Keys without a recorded owner belong to the cluster's namespace, unless the binding can already use them.
     """
     observed, namespace, prefix = state.observed, identity.namespace, identity.key_prefix
-    if not belongs_to_others(owners, namespace, prefix):
-        is_entitled = namespace == observed.names.namespace or is_owner(owners, namespace, prefix)
-        if is_entitled or _has_access(state, identity, has_claim=has_claim) or observed.key_counts.get(prefix) == 0:
-            return ""
-        if prefix not in observed.key_counts:
-            return f"The operator has not been able to check yet whether the prefix {identity.prefix} is unused."
-    return describe_handover(identity, observed.names.namespace, observed.names.name)
+    handover = describe_handover(identity, observed.names.namespace, observed.names.name)
+    if belongs_to_others(owners, namespace, prefix):
+        return handover
+    is_entitled = namespace == observed.names.namespace or is_owner(owners, namespace, prefix)
+    if is_entitled or _has_access(state, identity, has_claim=has_claim):
+        return ""
+    if len(owners) >= MAX_PREFIX_OWNERS:
+        return (
+            f"The EtcdCluster has the maximum of {MAX_PREFIX_OWNERS} key prefixes. Its owner can delete the etcd roles "
+            f"{OWNER_ROLE_PREFIX}* of unused ones."
+        )
+    if prefix not in observed.key_counts:
+        return f"The operator has not been able to check yet whether the prefix {identity.prefix} is unused."
+    return handover if observed.key_counts[prefix] else ""
 
 
 def _has_access(state: ClusterState, identity: BindingIdentity, *, has_claim: bool) -> bool:

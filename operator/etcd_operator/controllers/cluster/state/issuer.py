@@ -25,10 +25,12 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca
 from etcd_operator.controllers.cluster.state.trust import (
     bundle_certificates,
     earliest_time,
     is_foreign_managed_ca,
+    is_issuer_accepted,
     key_pair_problem,
 )
 from etcd_operator.core.kube.compare import digest
@@ -44,14 +46,25 @@ def requested_issuer(observed: Observation, side: Side) -> IssuerReference | Non
 
 
 def ca_request(observed: Observation, desired: DesiredCluster, side: Side) -> IssuerRequest | None:
-    """Describe the request that reveals the CA of the spec's issuer, or return `None` if the spec has no issuer."""
-    issuer = requested_issuer(observed, side)
+    """Describe the request for the operator's own certificate, or return `None` if no issuer may be asked.
+
+    Until the claim for the spec's issuer or provided CA is accepted, the current issuer renews the certificates.
+    """
+    current = _newest_issuer_ca(observed, desired, side)
+    candidates = [requested_issuer(observed, side)]
+    if current and requested_tls(observed.cluster, side).mode != "Managed" and not load_provided_ca(observed, side):
+        candidates.append(current.issuer)
+    issuer = next((item for item in candidates if item and is_issuer_accepted(observed, side, item)), None)
     if issuer is None:
         return None
-    current = _newest_issuer_ca(observed, desired, side)
     certificate = current.operator.cert_pem.decode() if current else ""
     rotation = observed.cluster.metadata.annotations.get(rotate_annotation(side), "")
     return _request(desired, operator_leaf(desired, side), issuer, context=[certificate, rotation])
+
+
+def probe_request(desired: DesiredCluster, side: Side, issuer: IssuerReference) -> IssuerRequest:
+    """Describe a request that reveals the issuer's CA without giving the cluster a certificate from it."""
+    return replace(_request(desired, operator_leaf(desired, side), issuer, context=["probe"]), is_probe=True)
 
 
 def leaf_request(desired: DesiredCluster, leaf: LeafRequest, signer: IssuerCA) -> IssuerRequest:
@@ -91,11 +104,13 @@ def offered_ca(observed: Observation, desired: DesiredCluster, side: Side) -> Is
 
 def read_ca_answer(observed: Observation, desired: DesiredCluster, request: IssuerRequest) -> IssuerCA | Problem:
     """Return the CA in the answer to `ca_request`, or why there is none."""
-    answer = read_answer(observed, desired, request)
+    current = _newest_issuer_ca(observed, desired, request.leaf.side)
+    # `caSecretRef` describes only the spec's issuer.
+    is_former = request.issuer != requested_issuer(observed, request.leaf.side)
+    answer = read_answer(observed, desired, request, known_ca=current.cert_pem if current and is_former else b"")
     if isinstance(answer, Problem):
         return answer
     offered = IssuerCA(cert_pem=answer.ca_pem, issuer=request.issuer, operator=answer.leaf)
-    current = _newest_issuer_ca(observed, desired, request.leaf.side)
     # A renewal that does not extend the expiry is useless. It would be repeated at ever shorter intervals, and clients
     # would have to reload their certificates each time.
     if current and is_renewal_due(observed, desired, current) and offered.not_after == current.not_after:
@@ -154,6 +169,8 @@ def read_answer(
                 f"The certificate of CertificateRequest {live.name} is not valid before "
                 f"{not_before:%Y-%m-%d %H:%M:%S} UTC. If this lasts, check the clock of {issuer}."
             )
+        if not request.is_probe and (invalid := key_pair_problem(leaf.cert_pem, key, ca_pem)):
+            return _failed(unusable, f"It is invalid: {invalid}.")
         cause = _certificate_problem(observed, desired, request.leaf, leaf, ca_pem)
     except PKIError as error:
         cause = f"{str(error)[0].upper()}{str(error)[1:]}"
@@ -209,8 +226,6 @@ def _certificate_problem(
     observed: Observation, desired: DesiredCluster, request: LeafRequest, leaf: KeyPair, ca_pem: bytes
 ) -> str | None:
     """Return why the certificate is not the requested one. An issuer is free to change any part of a request."""
-    if problem := key_pair_problem(leaf.cert_pem, leaf.key_pem, ca_pem):
-        return f"It is invalid: {problem}."
     if is_foreign_managed_ca(observed.names, request.side, ca_pem):
         return (
             "The issuer signs with a CA that the operator created for another EtcdCluster or purpose. Give the issuer "

@@ -23,8 +23,8 @@ from etcd_operator.core.apiserver.prefixes import (
 )
 from etcd_operator.core.etcd.auth import Action, AuthChange
 
-#: With this many owners, only prefixes that a binding uses are still recorded. etcd's list of roles must stay readable.
-MAX_RESERVED_PREFIXES = 256
+#: With this many owners, other namespaces get no new prefix. etcd's list of roles must stay small enough to be read.
+MAX_PREFIX_OWNERS = 400
 
 
 def _owners_by_role(observed: Observation) -> dict[str, PrefixOwner]:
@@ -77,7 +77,7 @@ def owner_changes(observed: Observation, users: Iterable[BindingIdentity], reser
     namespace = observed.names.namespace
     for prefix in reserved:
         is_decided = is_owner(owners.values(), namespace, prefix) or other_owners(owners.values(), namespace, prefix)
-        if not is_decided and len(owners) < MAX_RESERVED_PREFIXES:
+        if not is_decided and len(owners) < MAX_PREFIX_OWNERS:
             add(namespace, prefix)
     return [
         *(AuthChange(Action.ADD_ROLE, role=role) for role in owners if role not in recorded),

@@ -11,9 +11,9 @@ from datetime import timedelta
 from etcd_operator.controllers.cluster.resources.secrets import Side, requested_tls
 from etcd_operator.controllers.cluster.state.ca import ca_key_pair_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.trust import is_foreign_managed_ca
+from etcd_operator.controllers.cluster.state.trust import accepted_claims, is_foreign_managed_ca
 from etcd_operator.core.kube.names import CLUSTER_LABEL
-from etcd_operator.core.pki.inspection import PKIError, inspect, signed_by, split_bundle
+from etcd_operator.core.pki.inspection import PKIError, inspect, public_key_digest, signed_by, split_bundle
 from etcd_operator.core.pki.issuing import KeyPair
 
 #: Replacing a CA takes two rolling restarts, so it must remain valid for at least this long.
@@ -30,6 +30,13 @@ def provided_ca_secret_name(observed: Observation, side: Side) -> str:
 
 
 def load_provided_ca(observed: Observation, side: Side) -> KeyPair | None:
+    """Return the provided CA, or `None` if it is absent, unusable, or its claim is not accepted."""
+    ca = valid_provided_ca(observed, side)
+    accepted = {claim.public_key for claim in accepted_claims(observed, side)}
+    return ca if ca and public_key_digest(ca.cert_pem) in accepted else None
+
+
+def valid_provided_ca(observed: Observation, side: Side) -> KeyPair | None:
     """Return the provided CA, or `None` if it is absent or unusable."""
     if not provided_ca_secret_name(observed, side) or _problem(observed, side):
         return None

@@ -5,6 +5,7 @@ A side is `peer` (traffic between members) or `client`. Each side has its own CA
 
 from datetime import datetime
 
+from etcd_operator.api.cluster.tls import CAClaim, IssuerReference
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
@@ -30,7 +31,7 @@ def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> St
 def is_foreign_managed_ca(names: Names, side: Side, certificate: bytes) -> bool:
     """Whether the operator created this CA for another cluster or for the other side. Raises `PKIError`.
 
-    The subject identifies the CA in any copy. No other object is read, so tenants cannot detect or block each other.
+    The subject identifies the CA in any copy. No other object is read.
     """
     info = inspect(certificate)
     is_own = (info.managed_namespace, info.common_name) == (names.namespace, ca_common_name(names, side))
@@ -41,6 +42,17 @@ def contains_foreign_ca(names: Names, ca: StoredCA) -> bool:
     """Whether a CA Secret would make the members trust a CA that the operator created for another purpose."""
     certificates = bundle_certificates(ca.trust_bundle)
     return any(is_foreign_managed_ca(names, ca.side, certificate) for certificate in certificates)
+
+
+def accepted_claims(observed: Observation, side: Side) -> list[CAClaim]:
+    """Return the claims that the stored status lists as accepted. See `ca_claims`."""
+    return [
+        claim for claim in observed.cluster.status.ca_claims or () if (claim.side, claim.state) == (side, "Accepted")
+    ]
+
+
+def is_issuer_accepted(observed: Observation, side: Side, issuer: IssuerReference) -> bool:
+    return any(claim.issuer == issuer.id for claim in accepted_claims(observed, side))
 
 
 def earliest_time(observed: Observation) -> datetime:

@@ -25,6 +25,7 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.plan.common.findings import Findings
 from etcd_operator.controllers.cluster.plan.common.steps import Outcome
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
+from etcd_operator.controllers.cluster.state.ca_claims import ca_claims
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
 from etcd_operator.controllers.cluster.state.fence import migration_fences
@@ -99,6 +100,7 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         endpoints=_endpoints(state),
         members=tuple(_member_status(state, member, findings, external.get(member.name)) for member in members.members),
         certificates=_certificates(state) or None,
+        ca_claims=ca_claims(state) or None,
         client_ca_rotation=findings.client_ca_rotation,
         access_control=access_control_status(state),
         key_prefixes=prefix_owners(observed) or None,

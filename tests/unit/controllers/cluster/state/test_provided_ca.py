@@ -9,13 +9,14 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from etcd_operator.api.cluster.tls import CAClaim
 from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueCA, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.secrets import peer_leaf
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Secret
-from etcd_operator.core.pki.inspection import load_certificate, load_key
+from etcd_operator.core.pki.inspection import load_certificate, load_key, public_key_digest
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 from support.builders import (
     NOW,
@@ -40,13 +41,19 @@ PROVIDED = {"client": {"mode": "Provided", "secretRef": {"name": "our-ca"}}}
 
 
 def with_provided_ca(observed: Observation, of: KeyPair | None = USER_CA, **data: bytes | None) -> Observation:
-    """Set the user's CA Secret. `of=None` removes the Secret, and `tls_key=None` removes that field."""
+    """Set the user's CA Secret and accept its claim. `of=None` removes the Secret, and `tls_key=None` that field."""
     if of is None:
         return replace(observed, provided_ca_secrets={})
     fields: dict[str, bytes | None] = {"tls.crt": of.cert_pem, "tls.key": of.key_pem}
     fields |= {key.replace("_", "."): value for key, value in data.items()}
     encoded = {key: base64.b64encode(value).decode() for key, value in fields.items() if value is not None}
-    return replace(observed, provided_ca_secrets={"client": Secret({"metadata": {"name": "our-ca"}, "data": encoded})})
+    claim = CAClaim(side="client", public_key=public_key_digest(of.cert_pem), state="Accepted")
+    status = observed.cluster.status.model_copy(update={"ca_claims": (claim,)})
+    return replace(
+        observed,
+        cluster=observed.cluster.model_copy(update={"status": status}),
+        provided_ca_secrets={"client": Secret({"metadata": {"name": "our-ca"}, "data": encoded})},
+    )
 
 
 def running(**provided: Any) -> Observation:

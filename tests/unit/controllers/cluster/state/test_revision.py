@@ -41,6 +41,7 @@ def test_pending_change_is_reported_by_field_path(change: dict[str, Any], path: 
         {"storage": {"deletionPolicy": "Delete"}},
         {"tls": {"client": {"extraSANs": ["x.example.com"]}}},
         {"tls": {"certificateDuration": "240h", "renewBefore": "24h"}},
+        {"tls": {"sharedWithNamespaces": ["other"]}},
         {"paused": True},
         {"proxy": {"enabled": False}},
         {"access": {"memberExposure": "NodePort", "networkPolicy": "Disabled"}},

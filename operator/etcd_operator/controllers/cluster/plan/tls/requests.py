@@ -22,7 +22,7 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     named_client_leaf,
     tls_sides,
 )
-from etcd_operator.controllers.cluster.state import issuer
+from etcd_operator.controllers.cluster.state import ca_claims, issuer
 from etcd_operator.controllers.cluster.state.access_control import (
     clients_with_certificates,
     identities_with_certificates,
@@ -30,7 +30,7 @@ from etcd_operator.controllers.cluster.state.access_control import (
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, StoredCA
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
-from etcd_operator.controllers.cluster.state.trust import signing_ca
+from etcd_operator.controllers.cluster.state.trust import is_issuer_accepted, signing_ca
 from etcd_operator.core.kube.names import ISSUED_AT
 from etcd_operator.core.kube.timestamps import timestamp_or
 from etcd_operator.core.kube.views import KubeObject
@@ -91,6 +91,9 @@ def _needed_requests(state: ClusterState) -> list[_Needed]:
         stored = signing_ca(state.observed, state.desired, side)
         leaves = _needed_leaves(state, stored) if stored else []
         needed += leaves
+        for probe in ca_claims.probe_requests(state, side):
+            result = ca_claims.read_probe_answer(state, probe)
+            needed.append(_Needed(request=probe, problem=result if isinstance(result, Problem) else None))
         request = issuer.ca_request(state.observed, state.desired, side)
         if request and _must_ask_for_ca(state, request, stored, leaves):
             answer = issuer.read_ca_answer(state.observed, state.desired, request)
@@ -100,7 +103,7 @@ def _needed_requests(state: ClusterState) -> list[_Needed]:
 
 def _needed_leaves(state: ClusterState, stored: StoredCA) -> list[_Needed]:
     observed, desired, signer = state.observed, state.desired, stored.signer
-    if not isinstance(signer, IssuerCA):
+    if not isinstance(signer, IssuerCA) or not is_issuer_accepted(observed, stored.side, signer.issuer):
         return []
     needed = []
     for leaf in _leaves(state, stored.side):
@@ -146,29 +149,36 @@ def _must_ask_for_ca(
 
 
 def members_await_issuer(state: ClusterState) -> bool:
-    """Whether a new pod could not start, because it needs a certificate from an issuer."""
+    """Whether a new pod could not start, because its certificate waits for an issuer or a CA claim."""
     observed, desired = state.observed, state.desired
     for side in tls_sides(desired):
         stored = signing_ca(observed, desired, side)
         has_issuer = isinstance(stored.signer, IssuerCA) if stored else issuer.requested_issuer(observed, side)
-        if has_issuer and not issuance.has_usable_member_certificate(observed, desired, side):
+        may_wait = has_issuer or (stored is None and ca_claims.claim_problem(state, side))
+        if may_wait and not issuance.has_usable_member_certificate(observed, desired, side):
             return True
     return False
 
 
 def wait_for_certificates(state: ClusterState) -> Plan | None:
-    """Wait until all CertificateRequests are answered. Waiting makes the controller poll, since it has no watch."""
-    return Plan.wait_if(next((item.problem.message for item in _needed_requests(state) if item.problem), None))
+    """Wait for CertificateRequests and CA claims. Waiting makes the controller poll, since it has no watch."""
+    problems = (*(item.problem for item in _needed_requests(state)), *_claim_problems(state))
+    return Plan.wait_if(next((problem.message for problem in problems if problem), None))
+
+
+def _claim_problems(state: ClusterState) -> list[Problem]:
+    return [problem for side in tls_sides(state.desired) if (problem := ca_claims.claim_problem(state, side))]
 
 
 def describe_request_problem(state: ClusterState) -> str | None:
-    """Describe the first request that failed, or else the first one that has been pending for too long.
+    """Describe a refused CA claim, or else the first request that failed or has been pending for too long.
 
     A problem that the status already reports stays reported while its request is retried.
     """
     observed = state.observed
     is_reported = any(item.reason == Reason.CERTIFICATE_NOT_ISSUED for item in observed.cluster.status.conditions)
-    failed, overdue = [], []
+    failed = [problem.message for problem in _claim_problems(state) if not problem.transient]
+    overdue = []
     for item in _needed_requests(state):
         live = issuer.live_request(observed, item.request)
         if item.problem is None or _awaits_rotation(state, item):

@@ -349,6 +349,7 @@ def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, b
         update={
             "client": client.model_copy(update=client_updates),
             "peer": peer,
+            "shared_with_namespaces": user_tls.shared_with_namespaces,
             "certificate_duration": user_tls.certificate_duration,
             "renew_before": user_tls.renew_before,
             "ca_duration": user_tls.ca_duration,

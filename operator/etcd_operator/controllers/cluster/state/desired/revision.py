@@ -42,6 +42,7 @@ LIVE_PATHS = (
     ("tls", "peer", "secretRef"),
     ("tls", "peer", "issuerRef"),
     ("tls", "peer", "caSecretRef"),
+    ("tls", "sharedWithNamespaces"),
     ("tls", "certificateDuration"),
     ("tls", "renewBefore"),
     ("tls", "caDuration"),
