@@ -149,9 +149,10 @@ admissionPolicy:
 bindings:
   # -- CIDRs in which the operator may read the previous etcd of a hosted API server, in addition to the pods of the
   # binding's namespace. Anyone who can create an ApiServerBinding can make the operator connect to them.
+  # It may also lift the fence of a migration's source there, if the migration's namespace is being deleted.
   etcdNetworks: []
   # -- CIDRs in which the server of an ApiServerBinding's kubeconfig may be. If empty, all addresses except loopback and
-  # link-local ones are allowed.
+  # link-local ones are allowed. The same applies to lifting the fence of a migration's source that uses TLS.
   kubeconfigNetworks: []
 
 monitoring:

@@ -78,7 +78,7 @@ def _is_not_in(*phases: str) -> str:
 
 
 class MigrationSource(ApiModel):
-    """The etcd cluster to copy. Only helper pods in this namespace connect to it."""
+    """The etcd cluster to copy. Helper pods in this namespace connect to it."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(

@@ -3,6 +3,7 @@
 The steps share one source and one target, because a retry after a cancellation is part of what they test.
 """
 
+import base64
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +14,7 @@ import pytest
 from devtools.migration.driver import Migration, open_migration
 from e2e.framework import chart_etcd
 from e2e.framework.chart_etcd import Application, Etcdctl
-from e2e.framework.cluster import Etcd, is_true
+from e2e.framework.cluster import Etcd, fresh_namespace, is_true
 from e2e.framework.operator_crashes import crash_operator_in_each_phase
 from localcluster.cluster import Cluster as LocalCluster
 
@@ -128,3 +129,28 @@ def test_canceled_migration_is_retried_and_survives_operator_crashes(
     assert FENCED in app.try_run("put", "app/fenced", "x").stderr
     assert not application.find_lost(source)
     assert moved_app.run("get", "app/moved", "--print-value-only") == "x"
+
+
+def test_way_to_lift_the_fence_outlives_the_namespace(etcd: Etcd, local: LocalCluster) -> None:
+    """The operator may not connect to a source without TLS, so the deletion finishes and the record remains."""
+    cluster = etcd.cluster
+    anonymous = chart_etcd.deploy(cluster, etcd.namespace)
+    fill(anonymous)
+    source = anonymous.as_user("root", ROOT_PASSWORD)
+    service = f"http://{chart_etcd.NAME}.{etcd.namespace}.svc.cluster.local:2379"
+    with fresh_namespace(cluster) as namespace:
+        Etcd(cluster=cluster, namespace=namespace, name="a").create(members=1)
+        with open_migration(cluster, local, namespace=namespace, name="doomed", target="a") as migration:
+            migration.start("--endpoints", service, "--user", "root", stdin=f"{ROOT_PASSWORD}\n")
+            patch = ("--type=merge", "-p", '{"spec":{"cutover":true}}')
+            cluster.kubectl("patch", "etcdmigration", "doomed", "-n", namespace, *patch)
+            migration.wait_phase("Restoring")
+            cluster.kubectl("delete", "namespace", namespace, timeout=400)
+
+    (record,) = cluster.list("secrets", labels="externaletcd.io/migration=doomed")
+    cluster.delete("secrets", record["metadata"]["namespace"], record["metadata"]["name"])
+    data = {key: base64.b64decode(value).decode() for key, value in record["data"].items()}
+    assert data["command"].endswith("alarm disarm")
+    assert FENCED in source.try_run("put", "app/fenced", "x").stderr
+    anonymous.as_user(data["username"], data["password"]).run("alarm", "disarm")
+    source.run("put", "app/lifted", "x")

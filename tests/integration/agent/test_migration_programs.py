@@ -516,3 +516,15 @@ async def test_programs_migrate_large_values_with_the_system_roots(tmp_path: Pat
         await run_agent(lease_task, tmp_path, **roots)
         await run_agent(lift_task(task), tmp_path, **roots)
         assert await source.client.alarms(source.endpoint()) == ()
+
+
+async def test_source_is_fenced_only_while_the_target_is(
+    source: ForeignEtcd, target: ForeignEtcd, client: EtcdClient, tmp_path: Path
+) -> None:
+    task, store = replace(await copy_task(source), target=target.connection), Folder(tmp_path / "store")
+    with fails_with(ErrorCode.TARGET_NOT_FENCED):
+        await copy(task, store, client, Progress())
+    assert await source.client.alarms(source.endpoint()) == ()
+    await target.client.raise_alarm(target.endpoint(), FENCE)
+    await copy(task, store, client, Progress())
+    assert await source.client.alarms(source.endpoint()) == (FENCE,)

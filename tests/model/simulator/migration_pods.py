@@ -8,16 +8,18 @@ import json
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 from etcd_operator.core.etcd.fence import fence_alarm
-from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.etcd.model import Alarm, Endpoint, MemberReport, hex_id
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.migration import protocol
 from etcd_operator.core.migration.protocol import CheckReason
-from model.simulator.etcd import Data
+from model.simulator.etcd import Data, Etcd
+from model.simulator.etcd_client import FaultInjector, ModelClient
 from model.simulator.kubernetes import Controllers
 from model.simulator.restores import Backup
 from support.helpers import agent_error, agent_result
@@ -39,12 +41,42 @@ class Source:
     leases: int = 1
     auth_enabled: bool = False
     is_reachable: bool = True
+    #: Whether the network also lets the operator's own pod connect.
+    admits_operator: bool = True
     values: list[str] = field(default_factory=list)
     fences: set[int] = field(default_factory=set)
 
     @property
     def revision(self) -> int:
         return len(self.values) + 1
+
+
+class ClientWithSource(ModelClient):
+    """The operator's etcd client, which also reaches the source."""
+
+    def __init__(self, source: Source, etcd: Etcd, gate: FaultInjector) -> None:
+        super().__init__(etcd, gate)
+        self._source = source
+
+    async def status(self, endpoint: Endpoint, **options: float) -> MemberReport:
+        if not self._reaches_source(endpoint):
+            return await super().status(endpoint, **options)
+        return cast(MemberReport, SimpleNamespace(cluster_id=int(self._source.cluster_id, 16)))
+
+    async def alarms(self, endpoint: Endpoint, **options: float) -> tuple[Alarm, ...]:
+        if not self._reaches_source(endpoint):
+            return await super().alarms(endpoint, **options)
+        return tuple(map(fence_alarm, self._source.fences))
+
+    async def disarm(self, endpoint: Endpoint, alarm: Alarm, **options: float) -> None:
+        if self._reaches_source(endpoint):
+            self._write("disarm source", lambda: self._source.fences.discard(alarm.member_id))
+        else:
+            await super().disarm(endpoint, alarm, **options)
+
+    def _reaches_source(self, endpoint: Endpoint) -> bool:
+        has_access = self._source.is_reachable and self._source.admits_operator and endpoint.tls and endpoint.tls.key
+        return bool(has_access) and f"https://{endpoint.address}" == SOURCE_URL
 
 
 class MigrationPods:
@@ -83,6 +115,10 @@ class MigrationPods:
     def run_step(self, uid: str) -> Report | None:
         """Run the next step of a pod's program, even if the pod is stalled."""
         return next(self._programs[uid])
+
+    def run_deleted(self, pod: Manifest) -> None:
+        """Run a force-deleted pod to its end, as a kubelet does that has not learned of the deletion."""
+        next(report for report in self._start(pod["spec"]["containers"][0]) if report)
 
     def _can_mount(self, pod: Manifest) -> bool:
         secrets = [volume["secret"]["secretName"] for volume in pod["spec"]["volumes"] if "secret" in volume]
@@ -136,6 +172,13 @@ class MigrationPods:
         yield agent_result(asdict(result))
 
     def _copy(self, task: protocol.CopyTask) -> Program:
+        """Check the target when the pod starts, so that a pod can stall between that check and the fence."""
+        alarms = (process.data.applied.alarms for process in self._kubernetes.etcd.processes.values())
+        if task.target and not any(fence_alarm(task.fence_id) in active for active in alarms):
+            return iter([_permanent(ErrorCode.TARGET_NOT_FENCED)])
+        return self._fence_and_save(task)
+
+    def _fence_and_save(self, task: protocol.CopyTask) -> Program:
         source = self._source
         if error := self._connect(task.source_cluster_id):
             yield error

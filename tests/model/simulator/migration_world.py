@@ -1,20 +1,22 @@
 """Runs the real migration, restore and cluster controllers together, and checks the invariants of a migration."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.api.migration import EtcdMigration, EtcdMigrationStatus
+from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration, EtcdMigrationStatus
 from etcd_operator.clients.kube.resources import ETCDMIGRATIONS
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.runtime.controller import Key
 from model.simulator.etcd import Process
-from model.simulator.migration_pods import SOURCE_URL, MigrationPods, Source, values_of
+from model.simulator.migration_pods import SOURCE_URL, ClientWithSource, MigrationPods, Source, values_of
 from model.simulator.operator import Fault
 from model.simulator.world import World
+from support.manifests import secret_data
 
 MIGRATION = Key("EtcdMigration", "ns", "m")
 KUBEADM = {"kubeconfigRef": {"name": "guest"}}
@@ -32,6 +34,8 @@ class MigrationWorld(World):
         #: Whether the user has opened the target against the instructions in the status.
         self.is_opened_by_hand = False
         super().__init__()
+        self.operator.new_etcd_client = partial(ClientWithSource, self.source)
+        self.operator.restart()
         self.pods = MigrationPods(self.kubernetes, self.source, self._clock)
         self.kubernetes.sync_migration_pod = self.pods.sync
         #: The writes of the migration controller, and the fault for the write with a given number, from 1.
@@ -53,7 +57,9 @@ class MigrationWorld(World):
         self.store.create({"apiVersion": API_VERSION, "kind": "EtcdMigration", "metadata": metadata, "spec": spec})
 
     def set_spec(self, **fields: Any) -> None:
-        self.edit("EtcdMigration", "m", {"spec": fields})
+        owned = {"f:spec": {f"f:{name}": {} for name in fields}}
+        entry = {"manager": "kubectl-patch", "time": timestamp(self.now), "fieldsV1": owned}
+        self.edit("EtcdMigration", "m", {"metadata": {"managedFields": [entry]}, "spec": fields})
 
     @property
     def migration(self) -> Manifest | None:
@@ -62,6 +68,12 @@ class MigrationWorld(World):
     @property
     def status(self) -> EtcdMigrationStatus:
         return EtcdMigration.model_validate(self.migration).status if self.migration else EtcdMigrationStatus()
+
+    @property
+    def fence_record(self) -> dict[str, bytes]:
+        """The data of the Secret in the operator's namespace that tells how to lift the fence. Empty without one."""
+        records = [raw for raw in self.store.all("Secret") if raw["metadata"]["name"].startswith("etcd-fence-")]
+        return secret_data(records[0]) if records else {}
 
     def condition(self, type_: str) -> tuple[str, str]:
         """Return the status and the reason of one of the migration's conditions."""
@@ -168,6 +180,7 @@ class MigrationWorld(World):
             assert status.phase in ("Switching", "Completed"), f"the target is open in the phase {status.phase}"
             assert status.verification is not None
             assert status.lift_fence_command is None
+            assert "command" not in self.fence_record, "the record offers to lift the fence of an open copy's source"
         if status.attempt and int(status.attempt.fence_id, 16) in self.source.fences:
             assert self.condition("SourceFenced")[0] != "False", "the status denies the fence"
             assert status.lift_fence_command or status.phase in ("Switching", "Completed") or status.opened_at
@@ -176,6 +189,7 @@ class MigrationWorld(World):
         """Run to the end, and assert that clients write to the target and that nothing is left running."""
         self.run_until(lambda: self.status.phase == "Completed" and not self.pods_named("m-"))
         assert self.source.fences
+        assert not self.fence_record
         assert self.write()
         assert self.condition("Ready")[0] == "True"
         self.assert_steady()
@@ -198,6 +212,7 @@ class MigrationWorld(World):
         assert not self.source.fences
         self.tick()
         assert not self.pods_named("m-")
+        assert not self.store.all("Secret", {MIGRATION_LABEL: "m"})
         assert not self.store.all("EtcdRestore")
         assert not self.store.all("ApiServerBinding")
         assert not [claim for claim in self.store.all("PersistentVolumeClaim") if claim["metadata"]["name"][0] == "m"]

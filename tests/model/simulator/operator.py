@@ -238,6 +238,8 @@ class Operator:
         self._clock = clock
         self._meanwhile = meanwhile
         self.domain = "cluster.local"
+        #: Creates the etcd client of the next process.
+        self.new_etcd_client: Callable[[Etcd, StoreKube], ModelClient] = ModelClient
         #: How far the wall clock of the operator's node is ahead of all other clocks. It can change at any time.
         self.clock_offset = timedelta()
         self._id_count = 0
@@ -259,7 +261,7 @@ class Operator:
         self.context = make_context(
             self.kube,
             cache=self.kube.cache,
-            etcd=ModelClient(self._etcd, self.kube),
+            etcd=self.new_etcd_client(self._etcd, self.kube),
             events=SimpleNamespace(emit=self._emit),
             settings=Settings(cluster_domain=self.domain, agent_image="operator:1"),
             prober=SimpleNamespace(members=self._probe_members, tls=self._probe_tls),

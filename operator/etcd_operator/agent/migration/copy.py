@@ -19,7 +19,7 @@ from etcd_operator.agent.backup.save import Task, store_snapshot
 from etcd_operator.agent.backup.source import SnapshotSource, start_snapshot
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
-from etcd_operator.agent.migration.cluster import Cluster, CurrentMember, open_client, read_task
+from etcd_operator.agent.migration.cluster import SOURCE_TIMEOUT_SECONDS, Cluster, CurrentMember, open_client, read_task
 from etcd_operator.agent.migration.fence import confirm_source, require_no_other_alarm
 from etcd_operator.agent.store.backends import BackupStore, open_store
 from etcd_operator.agent.store.reading import restorable_manifest, stored_manifest
@@ -41,7 +41,7 @@ async def copy(task: CopyTask, store: BackupStore, client: EtcdClient, progress:
     if await stored_manifest(store, task.backup_name) is None:
         await _check_writable(store, task.backup_name)
         progress.phase = "Connecting"
-        fenced_at = await _raise_fence(source, task.fence_id)
+        fenced_at = await _raise_fence(source, task)
         await source.run(lambda member: _save(task, member, store, client, progress, fenced_at))
     manifest = await restorable_manifest(store, task.backup_name)
 
@@ -64,19 +64,33 @@ async def _check_writable(store: BackupStore, backup_name: str) -> None:
     await store.delete(name)
 
 
-async def _raise_fence(source: Cluster, fence_id: int) -> datetime:
+async def _raise_fence(source: Cluster, task: CopyTask) -> datetime:
     """Fence the source. Return the time of the first alarm request, because even a failed one may take effect."""
     request_times: list[datetime] = []
 
     async def attempt(member: CurrentMember) -> None:
-        require_no_other_alarm(member, fence_id)
+        require_no_other_alarm(member, task.fence_id)
         await _require_root(source.client, member)
+        await _require_fenced_target(source.client, task)
         request_times.append(datetime.now(UTC))
-        await source.client.raise_alarm(member.endpoint, fence_alarm(fence_id))
+        await source.client.raise_alarm(member.endpoint, fence_alarm(task.fence_id))
 
     await source.run(attempt)
     print("The source is fenced.")
     return request_times[0]
+
+
+async def _require_fenced_target(client: EtcdClient, task: CopyTask) -> None:
+    """Raise `AgentError` unless the target has this fence, which an abort removes.
+
+    A pod that was deleted with --force can still run after the abort, when nothing would lift its fence.
+    """
+    if task.target is None:
+        return
+    target = Cluster(client, task.target, role="target", accepts=lambda _: True, timeout_seconds=SOURCE_TIMEOUT_SECONDS)
+    if fence_alarm(task.fence_id) not in (await target.find_member()).alarms:
+        message = "The target has lost its fence, so the cutover cannot continue."
+        raise AgentError(ErrorCode.TARGET_NOT_FENCED, message, retryable=False)
 
 
 async def _require_root(client: EtcdClient, member: CurrentMember) -> None:

@@ -9,6 +9,7 @@ Helper pods, an EtcdRestore and an ApiServerBinding do the work. The modules of 
 - Copy: the source's data after it was restored into the target. The snapshot includes the fence, so the copy is fenced.
 - Open the target: disarm the target's fence, so that it accepts writes.
 - Lift the fence: disarm the source's fence, which happens only when a cutover is aborted.
+- Fence record: a Secret in the operator's namespace with the credentials and the command to lift the fence.
 - Proof: the result of a verify pod which found that the copy equals the source.
 - Node agent: a pod on a kubeadm control plane node that points the node's API server to the target.
 """

@@ -7,8 +7,10 @@ A cutover blocks writes with an etcd alarm (the fence) while it copies the sourc
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
+import structlog
+
 from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration, EtcdMigrationStatus
-from etcd_operator.clients.kube.errors import Forbidden, Invalid
+from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError
 from etcd_operator.clients.kube.resources import PODS
 from etcd_operator.controllers.migration.execute import execute
 from etcd_operator.controllers.migration.observe import Observer
@@ -17,17 +19,32 @@ from etcd_operator.controllers.migration.plan.steps import Patch, Plan
 from etcd_operator.controllers.migration.resources import attempt_name
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.controllers.migration.status import build_status, status_events
+from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import sentences
-from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
+from etcd_operator.runtime.controller import (
+    BLOCKED_BACKOFF_FACTOR,
+    BaseController,
+    Context,
+    Key,
+    Memory,
+    Priority,
+    Result,
+)
+
+log = structlog.get_logger(__name__)
 
 #: Watches report all progress of a cutover. This poll notices deadlines, and changes of the target's alarms.
 CUTOVER_POLL_SECONDS = 2.0
 #: The initial poll interval before a cutover. Polling is needed because no watch reports changes to the user's Secrets.
 PREFLIGHT_POLL_SECONDS = 10.0
 STEP_RETRY_SECONDS = 0.5
+#: An abort reports a step that has been failing for this long.
+FAILURE_GRACE_SECONDS = 10.0
+#: An abort that has a problem polls less often while its status does not change, up to this interval.
+MAX_ABORT_POLL_SECONDS = 10.0
 
 
 @dataclass(kw_only=True, slots=True)
@@ -35,6 +52,8 @@ class MigrationMemory(Memory):
     #: See `Observation.unfinished_at`. After an operator restart, the age of a verification result is measured from the
     #: creation of its pod instead.
     unfinished_at: dict[str, datetime] = field(default_factory=dict)
+    #: The monotonic time since which every reconcile has had a failed step.
+    failing_since: float | None = None
 
 
 class EtcdMigrationController(BaseController[MigrationMemory]):
@@ -69,19 +88,38 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         observed = _with_pod_history(memory, await self._observer.observe(raw))
         plan = plan_migration(observed)
         errors = await execute(self._context, observed, plan.steps)
-        if rejected := [error for error in errors if isinstance(error, Forbidden | Invalid)]:
-            rejection = f"The API server rejected a request: {sentences(rejected[0].message)}"
+        if rejection := self._describe_rejection(memory, observed, errors):
             observed = replace(observed, rejection=rejection)
             plan = replace(plan_migration(observed), steps=())
         elif errors:
             # The next reconcile observes what took effect. Unlike an exception, this adds no backoff to the downtime.
-            waiting = sentences(plan.waiting, f"A request failed and is retried: {errors[0].message}")
+            waiting = sentences(
+                plan.waiting, f"A request failed and is retried: {_describe_error(observed, errors[0])}"
+            )
             plan = replace(plan, steps=(), waiting=waiting)
         elif any(isinstance(step, Patch) and step.kind == self.kind for step in plan.steps):
+            if observed.is_terminating and observed.record:
+                log.error("migration.fence_left", record=f"{observed.record.namespace}/{observed.record.name}")
             return Result(requeue_after=0.0)  # A status write would conflict with that patch.
         status = build_status(observed, plan)
         await self._update_status(memory.key, observed, status)
         return self._next_run(memory, plan, status, has_errors=bool(errors))
+
+    def _describe_rejection(
+        self, memory: MigrationMemory, observed: Observation, errors: list[KubeError | EtcdError]
+    ) -> str:
+        """Return why a step does not take effect, or "" if there was no error or a retry may still help."""
+        if not errors:
+            memory.failing_since = None
+            return ""
+        now = self._clock.monotonic()
+        if memory.failing_since is None:
+            memory.failing_since = now
+        if rejected := [error for error in errors if isinstance(error, Forbidden | Invalid)]:
+            return f"The API server rejected a request: {_describe_error(observed, rejected[0])}"
+        if observed.status.phase == "Aborting" and now - memory.failing_since >= FAILURE_GRACE_SECONDS:
+            return f"A request keeps failing: {_describe_error(observed, errors[0])}"
+        return ""
 
     async def _update_status(self, key: Key, observed: Observation, status: EtcdMigrationStatus) -> None:
         """Write the status unless the object has changed, for example because the user has just canceled."""
@@ -105,7 +143,10 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         delay = 0.0 if plan.steps else plan.requeue_after
         if status.phase in ACTIVE_PHASES:
             # Clients may be unable to write during these phases, so this reconcile must not wait behind other work.
-            if delay is None:
+            if delay is None and status.phase == "Aborting" and plan.problem:
+                backoff = BLOCKED_BACKOFF_FACTOR * (self._clock.monotonic() - memory.status_changed_at)
+                delay = min(max(backoff, CUTOVER_POLL_SECONDS), MAX_ABORT_POLL_SECONDS)
+            elif delay is None:
                 delay = STEP_RETRY_SECONDS if has_errors else CUTOVER_POLL_SECONDS
             return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)
         if delay is not None:
@@ -113,6 +154,11 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         if not has_errors and (memory.terminating or status.phase in ("Completed", "Aborted")):
             return Result()
         return self._retry_blocked(memory, PREFLIGHT_POLL_SECONDS)
+
+
+def _describe_error(observed: Observation, error: KubeError | EtcdError) -> str:
+    """Omit the random part of a new pod's name. Every retry would otherwise change the status, and so cause another."""
+    return sentences(error.message.replace(f"-{observed.fresh_id}", ""))
 
 
 def _with_pod_history(memory: MigrationMemory, observed: Observation) -> Observation:

@@ -8,9 +8,11 @@ from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError, Not
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, OWN_KINDS
 from etcd_operator.controllers.migration.plan.steps import (
     ApplyPolicy,
+    ApplyRecord,
     Create,
     Delete,
     FenceTarget,
+    LiftSource,
     OpenTarget,
     Patch,
     Step,
@@ -49,6 +51,8 @@ async def _execute_step(context: Context, observed: Observation, step: Step) -> 
             log.info("migration.created", object=f"{step.manifest['kind']}/{step.manifest['metadata']['name']}")
         case ApplyPolicy():
             await _apply_policy(context, observed, step)
+        case ApplyRecord():
+            await kube.apply(step.manifest)
         case Patch():
             patch = {**step.changes, "metadata": {**step.changes.get("metadata", {}), "uid": step.metadata.uid}}
             try:
@@ -56,13 +60,16 @@ async def _execute_step(context: Context, observed: Observation, step: Step) -> 
             except NotFound:
                 return
         case Delete():
-            await kube.delete(_RESOURCES[step.kind], namespace, step.name, uid=step.uid)
+            await kube.delete(_RESOURCES[step.kind], step.namespace or namespace, step.name, uid=step.uid)
         case FenceTarget():
             await context.etcd.raise_alarm(step.endpoint, step.fence)
             log.info("migration.target_fenced")
         case OpenTarget():
             await context.etcd.disarm(step.endpoint, step.fence)
             log.info("migration.target_opened")
+        case LiftSource():
+            await context.etcd.disarm(step.endpoint, step.fence)
+            log.info("migration.fence_lifted")
 
 
 async def _apply_policy(context: Context, observed: Observation, step: ApplyPolicy) -> None:

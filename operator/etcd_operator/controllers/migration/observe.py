@@ -1,4 +1,6 @@
-"""Reads an EtcdMigration's objects and queries its target. The operator never connects to the source.
+"""Reads an EtcdMigration's objects and queries its target.
+
+The operator connects to the source only if it must lift the fence in a namespace that is being deleted.
 
 All reads bypass the watch cache, because the decision whether the source or the target may accept writes must not rest
 on outdated objects. A fence is an etcd alarm that blocks writes (`core.etcd.fence`). `controllers.migration` defines
@@ -7,22 +9,26 @@ the other terms.
 
 import asyncio
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
+import structlog
 from pydantic import ValidationError
 
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.clients.dns import look_up_addresses
+from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import (
     APISERVERBINDINGS,
     ETCDCLUSTERS,
     ETCDMIGRATIONS,
     ETCDRESTORES,
+    NAMESPACES,
     NETWORKPOLICIES,
     PODS,
     PVCS,
@@ -31,16 +37,26 @@ from etcd_operator.clients.kube.resources import (
 )
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.migration.plan.rules import ACTIVE_PHASES, CHECK_PHASES
-from etcd_operator.controllers.migration.resources import attempt_name, client_secret_name, policy_name
-from etcd_operator.controllers.migration.state import Observation, SecretSummary, TargetReport, belongs_to
+from etcd_operator.controllers.migration.resources import attempt_name, client_secret_name, policy_name, record_name
+from etcd_operator.controllers.migration.state import (
+    PASSWORD_KEYS,
+    Observation,
+    SecretSummary,
+    TargetReport,
+    belongs_to,
+    may_be_fenced,
+)
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, TLSIdentity, bracket_ipv6, hex_id
+from etcd_operator.core.etcd.model import Endpoint, Login, TLSIdentity, bracket_ipv6, hex_id
 from etcd_operator.core.helper.status import has_finished, has_started
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, binding_namespaces, selector_labels
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD
+from etcd_operator.core.networks import ALL_NETWORKS, is_allowed_address
 from etcd_operator.core.problem import sentences
 from etcd_operator.runtime.controller import Context
+
+log = structlog.get_logger(__name__)
 
 #: Short, because the members restart during a cutover, and a reconcile that waits for them delays the next step.
 TARGET_TIMEOUT_SECONDS = 1.5
@@ -84,16 +100,20 @@ class Observer:
             at=self._context.clock.now(),
             image=await self._context.agent_image.name(),
             fresh_id=self._context.new_id(),
+            operator_namespace=self._context.settings.lease_namespace,
         )
         errors = _ReadErrors(migration.status.phase)
         observed, secrets = await asyncio.gather(
             self._with_own_objects(observed, errors), self._read_secrets(migration, errors)
         )
+        observed = replace(observed, secrets=secrets)
+        if migration.status.phase == "Aborting" and may_be_fenced(migration.status):
+            observed = await self._with_source(observed)
         # The EtcdCluster is read after the EtcdRestore. If the EtcdRestore is gone, the EtcdCluster is then recent
         # enough to show whether the restore request was withdrawn.
         with errors.collect(ETCDCLUSTERS.kind, observed.cluster_name):
             observed = await self._with_cluster(observed)
-        return replace(observed, secrets=secrets, unreadable=errors.by_object)
+        return replace(observed, unreadable=errors.by_object)
 
     async def _with_cluster(self, observed: Observation) -> Observation:
         migration, phase = observed.migration, observed.status.phase
@@ -124,6 +144,9 @@ class Observer:
             return None
 
         name = attempt_name(migration, attempt) if attempt else None
+        record, secret = await asyncio.gather(
+            self._read_record(observed, errors), get(SECRETS, name if migration.status.phase == "Aborting" else None)
+        )
         pods, claim, restore, binding, policy = await asyncio.gather(
             self._list_pods(migration),
             get(PVCS, name),
@@ -143,10 +166,19 @@ class Observer:
             observed,
             pods=pods,
             pod_warnings=tuple(warnings),
+            record=record,
+            replacement_secret=KubeObject.optional(secret),
             claim=Claim.optional(claim),
             policy=KubeObject.optional(policy),
             name_conflicts=tuple(sorted(conflicts)),
         )
+
+    async def _read_record(self, observed: Observation, errors: _ReadErrors) -> Secret | None:
+        raw, name = None, record_name(observed.migration)
+        if observed.status.phase in ACTIVE_PHASES:
+            with errors.collect(SECRETS.kind, f"{observed.operator_namespace}/{name}"):
+                raw = await self._kube.get(SECRETS, observed.operator_namespace, name)
+        return Secret.optional(raw)
 
     async def _list_pods(self, migration: EtcdMigration) -> tuple[Pod, ...]:
         metadata = migration.metadata
@@ -161,8 +193,8 @@ class Observer:
             with errors.collect(SECRETS.kind, reference.name):
                 raw = await self._kube.get(SECRETS, migration.metadata.namespace, reference.name)
             if raw:
-                keys = frozenset(key for key, value in (raw.get("data") or {}).items() if value)
-                secrets[reference.name] = SecretSummary(keys=keys, version=raw["metadata"]["resourceVersion"])
+                data = {key: value for key, value in Secret(raw).data.items() if value}
+                secrets[reference.name] = SecretSummary(data=data, version=raw["metadata"]["resourceVersion"])
         return secrets
 
     async def _find_target_users(self, migration: EtcdMigration, cluster: Manifest) -> tuple[str, ...]:
@@ -182,6 +214,47 @@ class Observer:
         users += [f"ApiServerBinding {item.namespace}/{item.name}" for item in configured]
         users += [f"unreadable ApiServerBindings in {item}" for item in bindings.oversized | bindings.forbidden]
         return tuple(sorted(users))
+
+    async def _with_source(self, observed: Observation) -> Observation:
+        """Query the source if the namespace is being deleted. The pods must have been listed before."""
+        namespace = None
+        with suppress(KubeError):  # The lift pod does not depend on this read.
+            namespace = await self._kube.get(NAMESPACES, None, observed.migration.metadata.namespace)
+        if namespace is None or not KubeObject(namespace).is_terminating:
+            return observed
+        # Every member gets time to answer, because a request to raise the fence may be queued on a slow one.
+        reports = await asyncio.gather(*(self._query_source(observed, url) for url in observed.source.endpoints))
+        return replace(observed, is_namespace_terminating=True, source_reports=tuple(filter(None, reports)))
+
+    async def _query_source(self, observed: Observation, url: str) -> TargetReport | None:
+        """Return a member's answer. Errors are only logged, because they would let a tenant scan the network."""
+        try:
+            report = await self._query(await self._source_endpoint(observed, url), count_keys=False)
+        except EtcdError as error:
+            log.info("migration.source_unreachable", endpoint=url, error=error.message)
+            return None
+        return report if report.cluster_id == observed.source.cluster_id else None
+
+    async def _source_endpoint(self, observed: Observation, url: str) -> Endpoint:
+        """Resolve a URL to an address to which a tenant may make the operator connect. Raises `EtcdError`."""
+        settings, files = self._context.settings, observed.credentials
+        identity = TLSIdentity(ca=files.get("ca.crt", b""), cert=files.get("tls.crt"), key=files.get("tls.key"))
+        endpoint = parse_endpoint(url, identity)
+        host, _, port = endpoint.address.rpartition(":")
+        host = host.strip("[]")
+        networks = settings.etcd_networks
+        if endpoint.tls:
+            networks += settings.kubeconfig_networks or ALL_NETWORKS
+        allowed = [address for address in await look_up_addresses(host) if is_allowed_address(address, networks)]
+        if not allowed:
+            raise EtcdError(ErrorKind.UNREACHABLE, f"{host} has no address that the operator may connect to")
+        user, password = (files.get(key, b"").decode(errors="replace").rstrip("\r\n") for key in PASSWORD_KEYS)
+        return replace(
+            endpoint,
+            address=f"{bracket_ipv6(allowed[0])}:{port}",
+            server_name=None if host == allowed[0] else host,
+            login=Login(user=user, password=password) if user else None,
+        )
 
     async def _with_target(self, observed: Observation, *, count_keys: bool) -> Observation:
         """Query all members at once, and use the first answer."""

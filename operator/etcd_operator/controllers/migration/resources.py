@@ -4,7 +4,9 @@ A fence is an etcd alarm that blocks writes (`core.etcd.fence`). Lifting the fen
 attempt is one try at copying the source into the target EtcdCluster. `controllers.migration` defines the other terms.
 """
 
+import base64
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from etcd_operator.api.base import API_VERSION, LocalObjectReference
@@ -38,10 +40,10 @@ from etcd_operator.core.migration.protocol import (
     SOURCE_PASSWORD_PATH,
     SOURCE_TLS_PATH,
     TARGET_TLS_PATH,
-    CheckTask,
     Connection,
     CopyTask,
     LeasesTask,
+    LiftTask,
     MigrationTask,
     VerifyTask,
     encode_task,
@@ -60,12 +62,21 @@ _FAST_EVICTION_TOLERATIONS = tuple(
 
 
 def attempt_name(migration: EtcdMigration, attempt: Attempt) -> str:
-    """Return the name of an attempt's claim, stored backup and EtcdRestore."""
+    """Return the name of an attempt's claim, stored backup, EtcdRestore and Secret."""
     return f"{migration.metadata.name}-{attempt.id}"
 
 
 def policy_name(migration: EtcdMigration) -> str:
     return f"{migration.metadata.name}-migration-{migration.metadata.uid[:8]}"
+
+
+def record_name(migration: EtcdMigration) -> str:
+    """Return the name of the fence record, which is a Secret in the operator's namespace."""
+    return f"etcd-fence-{migration.metadata.uid}"
+
+
+def encode_secret_data(data: Mapping[str, bytes]) -> dict[str, str]:
+    return {key: base64.b64encode(value).decode() for key, value in data.items()}
 
 
 def client_secret_name(migration: EtcdMigration) -> str:
@@ -114,6 +125,8 @@ class Builder:
     migration: EtcdMigration
     cluster: EtcdCluster | None
     image: str
+    #: A Secret to mount instead of those in `spec.source`, or "".
+    credentials_secret: str = ""
 
     @property
     def settings(self) -> HelperSpec:
@@ -161,12 +174,18 @@ class Builder:
         source = self.migration.spec.source
         files = []
         if source.tls_ref:
-            files.append(secret_files("source-tls", SOURCE_TLS_PATH, source.tls_ref.name))
+            files.append(secret_files("source-tls", SOURCE_TLS_PATH, self.credentials_secret or source.tls_ref.name))
         if source.password_ref:
-            files.append(secret_files("source-password", SOURCE_PASSWORD_PATH, source.password_ref.name))
-        if isinstance(task, CheckTask | VerifyTask | LeasesTask) and task.target and task.target.tls_folder:
+            secret = self.credentials_secret or source.password_ref.name
+            files.append(secret_files("source-password", SOURCE_PASSWORD_PATH, secret))
+        if not isinstance(task, LiftTask) and task.target and task.target.tls_folder:
             files.append(secret_files("etcd-client", TARGET_TLS_PATH, client_secret_name(self.migration)))
         return [mount for (mount,), _ in files], [volume for _, (volume,) in files]
+
+    def secret(self, attempt: Attempt, credentials: Mapping[str, bytes]) -> Manifest:
+        """Build the Secret that replaces a deleted Secret of `spec.source` during an abort."""
+        metadata = self._metadata(attempt_name(self.migration, attempt), "Secret")
+        return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encode_secret_data(credentials)}
 
     def claim(self, attempt: Attempt, database_bytes: int) -> Manifest:
         """Build the claim for the snapshot."""
@@ -218,7 +237,10 @@ class Builder:
 
     def _metadata(self, name: str, kind: str) -> Manifest:
         owner = self.migration.metadata
-        extra = self.cluster.spec.object_metadata.of_kind(kind) if self.cluster and kind != "Pod" else ExtraMetadata()
+        extra = ExtraMetadata()
+        # The target's annotations for Secrets could make another tool publish the source's credentials.
+        if self.cluster and kind not in ("Pod", "Secret"):
+            extra = self.cluster.spec.object_metadata.of_kind(kind)
         annotations = {HELPER_FOR: f"{self.migration.kind}/{owner.name}", MIGRATION_UID: owner.uid}
         metadata: Manifest = {
             "name": name,

@@ -17,21 +17,24 @@ from etcd_operator.api.migration import Attempt, EtcdMigration, EtcdMigrationSta
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.migration.resources import Builder, attempt_name, restore_spec
 from etcd_operator.core.backup.restore_history import request_key
-from etcd_operator.core.etcd.fence import fence_alarm
-from etcd_operator.core.etcd.model import Alarm, Endpoint
+from etcd_operator.core.etcd.fence import fence_alarm, fence_id
+from etcd_operator.core.etcd.model import Alarm, Endpoint, hex_id
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import MIGRATION_UID, Manifest
-from etcd_operator.core.kube.views import Claim, KubeObject, Pod
+from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.migration.protocol import CheckReason
+
+TLS_KEYS = ("ca.crt", "tls.crt", "tls.key")
+PASSWORD_KEYS = ("username", "password")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TargetReport:
-    """The state of the target, as reported by one of its members. A quorum has confirmed the alarms.
+    """The state of the target or the source, as reported by one of its members. A quorum has confirmed the alarms.
 
     Attributes:
         cluster_id: In hexadecimal. A restore changes the ID, which distinguishes the empty cluster from the copy.
@@ -46,10 +49,14 @@ class TargetReport:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SecretSummary:
-    """The keys and the resource version of a Secret."""
+    """The values of a Secret that are not empty, and its resource version."""
 
-    keys: frozenset[str]
+    data: Mapping[str, bytes] = field(repr=False)
     version: str
+
+    @property
+    def keys(self) -> frozenset[str]:
+        return frozenset(self.data)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,6 +77,15 @@ class Observation:
     target_error: str = ""
     #: The Secrets in `spec.source` that exist, by name.
     secrets: Mapping[str, SecretSummary] = field(default_factory=dict)
+    #: The fence record (see `plan.record`), which is in `operator_namespace`. Read only during a cutover.
+    record: Secret | None = field(default=None, repr=False)
+    operator_namespace: str = ""
+    #: The Secret that replaces a deleted Secret of `spec.source`. Read only during an abort.
+    replacement_secret: KubeObject | None = field(default=None, repr=False)
+    #: Read only during an abort. No pod can start in a namespace that is being deleted.
+    is_namespace_terminating: bool = False
+    #: The answers of the source's members. The operator queries them only while the namespace is being deleted.
+    source_reports: tuple[TargetReport, ...] = ()
     #: This migration's pods, from the oldest to the newest.
     pods: tuple[Pod, ...] = ()
     #: By pod UID, when the operator last saw the pod unfinished.
@@ -87,7 +103,7 @@ class Observation:
     #: Why an object could not be read, by "KIND NAME". The other fields show that object as missing. This is set only
     #: while a cutover can be aborted or is being aborted. In other phases, a failed read fails the reconcile.
     unreadable: Mapping[str, str] = field(default_factory=dict)
-    #: Why the API server rejected a step of this reconcile, or "".
+    #: Why the API server rejected a step of this reconcile, or why a step of an abort keeps failing, or "".
     rejection: str = ""
 
     @property
@@ -110,6 +126,20 @@ class Observation:
     @property
     def is_terminating(self) -> bool:
         return self.migration.metadata.deletion_timestamp is not None
+
+    @property
+    def has_source_secrets(self) -> bool:
+        source = self.migration.spec.source
+        return all(reference.name in self.secrets for reference in (source.tls_ref, source.password_ref) if reference)
+
+    @property
+    def credentials(self) -> dict[str, bytes]:
+        """The source's credentials, by key. The fence record replaces a Secret that is missing."""
+        source, credentials = self.migration.spec.source, {}
+        for reference, keys in ((source.tls_ref, TLS_KEYS), (source.password_ref, PASSWORD_KEYS)):
+            if reference and (secret := self.secrets.get(reference.name) or self.record):
+                credentials |= {key: secret.data[key] for key in keys if key in secret.data}
+        return credentials
 
     def pods_for(self, purpose: Purpose, task_id: str) -> list[Pod]:
         """Return the pods of one task, including terminating ones, from the oldest to the newest."""
@@ -211,6 +241,16 @@ def belongs_to(migration: EtcdMigration, raw: Manifest) -> bool:
     This checks an annotation, because deleting the migration with --cascade=orphan removes owner references.
     """
     return KubeObject(raw).annotations.get(MIGRATION_UID) == migration.metadata.uid
+
+
+def attempt_fence_id(migration: EtcdMigration, attempt_id: str) -> str:
+    """Return the member ID of an attempt's fence, in hexadecimal. It differs in a recreated EtcdMigration."""
+    return hex_id(fence_id(f"{migration.metadata.uid}/{attempt_id}"))
+
+
+def may_be_fenced(status: EtcdMigrationStatus) -> bool:
+    """Return whether the source may have the fence of the current attempt."""
+    return status.attempt is not None and status.attempt.copy_started_at is not None and not status.attempt.lifted_at
 
 
 def has_other_alarm(attempt: Attempt | None) -> bool:

@@ -4,13 +4,13 @@ A fence is an etcd alarm that blocks writes (`core.etcd.fence`). Opening the tar
 lifting disarms the source's fence. `controllers.migration` defines the other terms.
 """
 
-import shlex
 from collections.abc import Iterator
 
 from etcd_operator.api.migration import COMMITTED_PHASES, EtcdMigrationStatus
+from etcd_operator.controllers.migration.plan.record import lift_command
 from etcd_operator.controllers.migration.plan.steps import Plan
-from etcd_operator.controllers.migration.resources import attempt_name, lift_connection
-from etcd_operator.controllers.migration.state import Observation, deadline_of, has_other_alarm
+from etcd_operator.controllers.migration.resources import attempt_name
+from etcd_operator.controllers.migration.state import Observation, deadline_of, has_other_alarm, may_be_fenced
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, find_condition, transition_events
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -31,7 +31,7 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     problem = plan.problem or _lasting_problem(status)
     description = _describe_phase(observed, status, plan)
     message = sentences(*description, plan.waiting, plan.problem.message if plan.problem else "")
-    is_lifting = status.phase == "Aborting" and _may_be_fenced(status) and not status.opened_at
+    is_lifting = status.phase == "Aborting" and may_be_fenced(status) and not status.opened_at
     # The command clears every alarm, which can include the fence of another migration.
     can_lift_by_hand = status.phase in _FENCED_PHASES or (is_lifting and not has_other_alarm(attempt))
     has_restore = observed.restore is not None or status.phase == "Restoring"
@@ -45,7 +45,7 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
         "observed_generation": migration.metadata.generation,
         "message": message,
         "deadline": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
-        "lift_fence_command": lift_command(observed, status) if can_lift_by_hand else None,
+        "lift_fence_command": lift_command(observed, status.source) if can_lift_by_hand and status.source else None,
         "binding": observed.binding.metadata.name if observed.binding and status.phase != "Aborted" else None,
         "restore": attempt_name(migration, attempt) if attempt and has_restore else None,
         "conditions": conditions(states, status.conditions, generation=migration.metadata.generation, at=observed.at),
@@ -53,29 +53,6 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     if observed.unreadable:
         derived |= {"binding": status.binding, "restore": status.restore}
     return status.model_copy(update=derived)
-
-
-def lift_command(observed: Observation, status: EtcdMigrationStatus) -> str:
-    """Return the etcdctl command that disarms the source's fence.
-
-    The user must run it in a directory that has one file for each key of the Secrets in `spec.source`.
-    """
-    assert status.source is not None
-    source = observed.migration.spec.source
-    endpoints = lift_connection(observed.migration, status.source).endpoints
-    # The URLs are quoted, because they include untrusted ones that the source's members advertise.
-    words = ["etcdctl", shlex.quote(f"--endpoints={','.join(endpoints)}")]
-    if source.tls_ref:
-        secret = observed.secrets.get(source.tls_ref.name)
-        flags = {"ca.crt": "--cacert", "tls.crt": "--cert", "tls.key": "--key"}
-        words += [f"{flag}={key}" for key, flag in flags.items() if secret is None or key in secret.keys]
-    if source.password_ref:
-        words += ['--user="$(cat username)"', '--password="$(cat password)"']
-    return " ".join([*words, "alarm", "disarm"])
-
-
-def _may_be_fenced(status: EtcdMigrationStatus) -> bool:
-    return status.attempt is not None and status.attempt.copy_started_at is not None and not status.attempt.lifted_at
 
 
 def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Plan) -> Iterator[str]:
@@ -129,7 +106,7 @@ def _describe_abort(observed: Observation, status: EtcdMigrationStatus) -> Itera
     yield attempt.abort.message if attempt.abort else ""
     if status.opened_at:
         return
-    if not _may_be_fenced(status):
+    if not may_be_fenced(status):
         yield "The source's fence is lifted." if attempt.lifted_at else "The source was not fenced."
     if status.phase == "Aborted" and observed.cluster is None and attempt.fenced_revision is not None:
         yield "Retained volumes of the target may have a fenced copy. Delete them before you recreate the target."
@@ -166,7 +143,7 @@ def _fenced_condition(status: EtcdMigrationStatus) -> ConditionState:
     phase = str(status.phase)
     if any(blocker.reason == MigrationReason.CUTOVER_NOT_REQUESTED for blocker in status.blockers):
         return ConditionState("SourceFenced", "Unknown", phase, "An earlier migration may have fenced the source.")
-    if not _may_be_fenced(status):
+    if not may_be_fenced(status):
         return ConditionState("SourceFenced", "False", phase, "This migration has no fence on the source.")
     if phase in COMMITTED_PHASES and status.verification:
         message = (

@@ -147,11 +147,12 @@ class CopyTask:
     The program never lifts the fence, so the source may be fenced after any failure. If the backup already exists, the
     program reports that backup and does not fence the source again.
 
-    Errors: WRONG_CLUSTER, SOURCE_ALARM, FENCE_LIFTED, SOURCE_CHANGED, ETCD_ERROR, and those of a store.
+    Errors: WRONG_CLUSTER, SOURCE_ALARM, TARGET_NOT_FENCED, FENCE_LIFTED, SOURCE_CHANGED, ETCD_ERROR, and store errors.
 
     Attributes:
         backup_name: The name in the store. Each cutover attempt needs a new name.
         uid, namespace, name: Identify the EtcdMigration in the backup's manifest.
+        target: The source is fenced only while the target has the same fence. None skips this check.
     """
 
     subcommand: ClassVar[str] = "migration-copy"
@@ -163,6 +164,7 @@ class CopyTask:
     uid: str
     namespace: str
     name: str
+    target: Connection | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

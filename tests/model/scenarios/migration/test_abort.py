@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.clients.kube.errors import Forbidden, Unavailable
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.migration.observe import Observer
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -13,6 +13,8 @@ from etcd_operator.core.kube.names import OLD_DATA, Manifest
 from model.scenarios.builders_migration import CANCELABLE, migration_in
 from model.simulator.migration_world import KUBEADM, MigrationWorld
 from model.simulator.operator import Fault, fault_positions
+
+RUNNING = {"running": {"startedAt": "2026-01-01T00:00:00Z"}}
 
 
 def _fail_node(world: MigrationWorld) -> None:
@@ -143,6 +145,55 @@ def test_lift_that_started_before_the_copy_pod_stopped_is_not_final() -> None:
     world.assert_aborted("Canceled")
 
 
+def test_force_deleted_copy_pod_does_not_fence_the_source_after_the_abort() -> None:
+    world = migration_in("Copying")
+    world.reconcile_migration()
+    (pod,) = world.pods_named("m-copy")
+    world.store.remove(pod)
+    world.set_spec(cutover=False)
+    world.assert_aborted("Canceled")
+    world.pods.run_deleted(pod)
+    assert not world.source.fences
+
+
+@pytest.mark.parametrize("cause", ["failing pods", "hanging pods", "failing webhook"])
+def test_abort_that_cannot_lift_the_fence_is_degraded_and_backs_off(cause: str) -> None:
+    world = migration_in("Restoring")
+    world.source.is_reachable = False
+    if cause == "failing webhook":
+        world.operator.kube.denied["create Pod"] = Unavailable(status=500, reason="InternalError", message="webhook")
+    world.set_spec(cutover=False)
+    world.run_to("Aborting")
+    names = set()
+    for step in range(60):
+        world.reconcile_migration()
+        names |= {pod["metadata"]["name"] for pod in world.pods_named("m-lift")}
+        if cause == "hanging pods":
+            for pod in world.pods_named("m-lift"):
+                pod["status"] = {"phase": "Running", "containerStatuses": [{"name": "migration", "state": RUNNING}]}
+                world.pods.stalled.add(pod["metadata"]["uid"])
+        assert step < 7 or world.condition("Degraded") == ("True", "LiftFailed")
+        world.tick(5)
+        world.tick(5)
+    assert len(names) <= 12
+    world.reconcile_migration()
+    assert (world.operator.result.requeue_after or 0) >= 2
+
+
+def test_rejection_that_names_the_pod_does_not_change_the_status_on_every_retry() -> None:
+    world = migration_in("Restoring")
+    world.set_spec(cutover=False)
+    world.run_to("Aborting")
+
+    async def reject(manifest: Manifest) -> Manifest:
+        raise Forbidden(status=403, reason="Forbidden", message=f"pods {manifest['metadata']['name']} is forbidden")
+
+    world.operator.kube.create = reject  # type: ignore[method-assign,assignment]
+    for _ in range(3):
+        world.step()
+    assert "apply status" not in world.reconcile_migration()
+
+
 def test_lift_pod_on_a_failed_node_is_replaced() -> None:
     world = migration_in("Restoring")
     world.set_spec(cutover=False)
@@ -181,15 +232,11 @@ def test_refused_rollback_is_reported_and_can_be_retried() -> None:
     world.assert_aborted("Canceled")
 
 
-@pytest.mark.parametrize("cause", ["terminating namespace", "deleted Secret", "unreachable source"])
+@pytest.mark.parametrize("cause", ["rejected pod", "unreachable source"])
 def test_deletion_waits_and_shows_the_command_while_the_lift_fails(cause: str) -> None:
     world = migration_in("Restoring")
-    secret = world.store.get("Secret", "old")
-    assert secret is not None
-    if cause == "terminating namespace":
-        world.operator.kube.denied["create Pod"] = Forbidden(status=403, reason="Forbidden", message="terminating")
-    elif cause == "deleted Secret":
-        world.delete("Secret", "old")
+    if cause == "rejected pod":
+        world.operator.kube.denied["create Pod"] = Forbidden(status=403, reason="Forbidden", message="exceeded quota")
     else:
         world.source.is_reachable = False
     world.delete("EtcdMigration", "m")
@@ -197,7 +244,6 @@ def test_deletion_waits_and_shows_the_command_while_the_lift_fails(cause: str) -
     flags = "--endpoints=https://192.0.2.1:2379 --cacert=ca.crt --cert=tls.crt --key=tls.key"
     assert world.status.lift_fence_command == f"etcdctl {flags} alarm disarm"
     world.operator.kube.denied.clear()
-    world.store.create(secret)
     world.source.is_reachable = True
     world.assert_aborted()
 

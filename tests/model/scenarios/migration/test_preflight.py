@@ -1,6 +1,7 @@
 """The checks of a migration report each blocker, and change nothing."""
 
 from collections.abc import Callable
+from copy import deepcopy
 
 import pytest
 
@@ -107,6 +108,59 @@ def test_migration_that_is_created_with_cutover_waits_for_a_request() -> None:
     assert world.status.blockers[0].reason == "CutoverNotRequested"
     world.set_spec(cutover=False)
     world.run_to("ReadyForCutover")
+
+
+@pytest.mark.parametrize("is_retry", [False, True])
+def test_request_that_the_operator_sees_much_later_does_not_run(is_retry: bool) -> None:
+    world = migration_in("Preparing") if is_retry else checked_migration()
+    if is_retry:
+        world.set_spec(cutover=False)
+        world.run_to("Aborted")
+    world.set_spec(cutover=True)
+    world.stop_operator(3 * 3600)
+    world.run_to("Aborting")
+    world.assert_aborted("DeadlineExceeded")
+    assert "migration-copy" not in world.pods.started
+
+
+def test_request_does_not_run_on_a_target_that_is_applied_again() -> None:
+    world = checked_migration()
+    world.delete("EtcdCluster", "a")
+    world.set_spec(cutover=True)
+    world.assert_aborted("TargetNotFound")
+    world.run_until(lambda: world.cluster is None)
+    world.apply(spec(1))
+    for _ in range(15):
+        world.step()
+    assert (world.status.phase, world.source.fences) == ("Aborted", set())
+
+
+@pytest.mark.parametrize("phase", ["ReadyForCutover", "Preparing", "Copying"])
+def test_request_does_not_run_in_a_migration_that_was_restored_with_its_status(phase: str) -> None:
+    world = checked_migration()
+    world.set_spec(cutover=True)
+    world.run_to(phase)
+    exported = deepcopy(world.migration)
+    assert exported is not None
+    world.store.remove(exported)
+    world.store.create(exported)
+    for _ in range(8):
+        world.step()
+    assert world.condition("Degraded") == ("True", "CutoverNotRequested")
+    assert not {"migration-copy", "migration-lift"} & set(world.pods.started)
+
+
+def test_restored_status_does_not_lift_the_fence_of_a_cutover_that_went_on() -> None:
+    world = migration_in("Restoring")
+    exported = deepcopy(world.migration)
+    assert exported is not None
+    world.assert_completed()
+    world.delete("EtcdMigration", "m")
+    world.is_opened_by_hand = True
+    world.store.create({**exported, "spec": {**exported["spec"], "clusterRef": {"name": "not-restored-yet"}}})
+    for _ in range(8):
+        world.step()
+    assert world.source.fences
 
 
 def test_other_etcd_at_the_same_address_is_not_fenced() -> None:

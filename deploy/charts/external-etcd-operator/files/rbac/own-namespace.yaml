@@ -18,3 +18,7 @@
 - apiGroups: [""]
   resources: [pods]
   verbs: [get]
+# During a migration's cutover, keep the way to lift the source's fence where it outlives the migration's namespace.
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [get, create, patch, delete]

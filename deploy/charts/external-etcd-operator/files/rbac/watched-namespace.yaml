@@ -18,7 +18,7 @@
 - apiGroups: [externaletcd.io]
   resources: [etcdmigrations]
   verbs: [get, list, watch, patch]
-# Read the label with which a namespace accepts client Secret copies.
+# Read the label with which a namespace accepts client Secret copies, and whether a migration's namespace is terminating.
 - apiGroups: [""]
   resources: [namespaces]
   verbs: [get]

@@ -5,12 +5,11 @@ binding's namespace, to EtcdClusters that allow that namespace, and to networks 
 pods through the Kubernetes API instead of DNS, because a tenant can point its own Service at any address.
 """
 
-import asyncio
-import socket
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 
+from etcd_operator.clients.dns import look_up_addresses
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
@@ -30,7 +29,6 @@ from etcd_operator.core.networks import Network, is_allowed_address
 
 #: Each server costs several requests. An etcd cluster rarely has more than seven members.
 MAX_SERVERS = 16
-DNS_TIMEOUT_SECONDS = 3.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +100,7 @@ class Destinations:
                     return address
         if is_service:
             return None
-        for ip in await _lookup(host) if self._networks else ():
+        for ip in await look_up_addresses(host) if self._networks else ():
             if is_allowed_address(ip, self._networks):
                 return f"{bracket_ipv6(ip)}:{port}"
         raise _RefusedError
@@ -138,13 +136,3 @@ class Destinations:
 
 def _selects_pods(service: KubeObject) -> bool:
     return bool(service.spec.get("selector")) and service.spec.get("type") != "ExternalName"
-
-
-async def _lookup(host: str) -> list[str]:
-    """Return the IP addresses of a DNS name. The result is empty if the lookup fails."""
-    try:
-        async with asyncio.timeout(DNS_TIMEOUT_SECONDS):
-            results = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, ValueError):
-        return []
-    return [str(address[0]) for *_, address in results]

@@ -11,7 +11,11 @@ from datetime import timedelta
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.migration import Finding
 from etcd_operator.api.restore import EtcdRestore
-from etcd_operator.controllers.migration.plan.findings import find_pod_blockers, find_unreadable_object
+from etcd_operator.controllers.migration.plan.findings import (
+    find_image_blockers,
+    find_pod_blockers,
+    find_unreadable_object,
+)
 from etcd_operator.controllers.migration.plan.helpers import (
     active_pods,
     delete_binding,
@@ -20,8 +24,10 @@ from etcd_operator.controllers.migration.plan.helpers import (
     find_start_problem,
     start_pod,
 )
+from etcd_operator.controllers.migration.plan.record import delete_record, record_lift_command
 from etcd_operator.controllers.migration.plan.steps import (
     Create,
+    LiftSource,
     OpenTarget,
     Patch,
     Plan,
@@ -30,8 +36,8 @@ from etcd_operator.controllers.migration.plan.steps import (
     delete_resource,
     enter,
 )
-from etcd_operator.controllers.migration.resources import lift_connection
-from etcd_operator.controllers.migration.state import Observation, has_other_alarm
+from etcd_operator.controllers.migration.resources import lift_connection, record_name
+from etcd_operator.controllers.migration.state import Observation, has_other_alarm, may_be_fenced
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
@@ -44,8 +50,11 @@ from etcd_operator.core.migration.protocol import LiftTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: A new lift pod starts at this interval while the previous ones fail, or while the copy pod could still set the fence.
-LIFT_INTERVAL = timedelta(seconds=10)
+#: A new lift pod starts while the previous ones fail, or while the copy pod could still set the fence. The interval is
+#: half of the time since the first one, within these bounds.
+MIN_LIFT_INTERVAL, MAX_LIFT_INTERVAL = timedelta(seconds=10), timedelta(minutes=2)
+#: How long the abort can delay the deletion of the namespace. The fence record remains after that.
+NAMESPACE_DELETION_TIMEOUT = timedelta(minutes=2)
 #: An unfinished lift pod is replaced at this age, because its node may have failed.
 LIFT_TIMEOUT = timedelta(seconds=60)
 #: How long the deletion of the copy pod can be overdue before the status reports it.
@@ -63,6 +72,7 @@ def plan_aborting(observed: Observation) -> Plan:
     unreadable = find_unreadable_object(observed)
     if observed.status.opened_at:
         steps = (*delete_pods(observed), *_delete_restore(observed.restore))  # This withdraws a pending rollback.
+        steps += (*delete_record(observed), *delete_object("Secret", observed.replacement_secret))
         return Plan(steps=steps, problem=unreadable) if steps or unreadable else _finish(observed)
     if observed.is_copy_open:
         return _keep_open_target(observed)
@@ -74,7 +84,10 @@ def plan_aborting(observed: Observation) -> Plan:
     target = _reset_target(observed)
     cleanup = delete_binding(observed)
     if source is None:
-        cleanup += delete_pods(observed)
+        cleanup += (*delete_pods(observed), *delete_record(observed))
+        cleanup += delete_object("Secret", observed.replacement_secret)
+    else:
+        cleanup += record_lift_command(observed, observed.source)
     if target is None:
         cleanup += delete_object("PersistentVolumeClaim", observed.claim)
     plans = [plan for plan in (source, target) if plan]
@@ -120,23 +133,65 @@ def _lift_source(observed: Observation) -> Plan | None:
     Returns None if the source was never fenced, or once `attempt.lifted_at` records the final success.
     """
     attempt, copy_pod = observed.attempt, running_copy_pod(observed)
-    if attempt.copy_started_at is None or attempt.lifted_at:
+    if not may_be_fenced(observed.status):
         return None
     inputs = {
         "attempt": attempt.id,
         "is_final": copy_pod is None,
         "source": as_json(observed.migration.spec.source),
+        "secrets": {name: secret.version for name, secret in observed.secrets.items()},
         "settings": settings_digest(observed.builder.settings),
     }
     task_id = digest(inputs)
     pods = active_pods(observed, Purpose.MIGRATION_LIFT, task_id)
-    if copy_pod is None and any(isinstance(helper_status(pod), Succeeded) for pod in pods):
+    reports = observed.source_reports
+    is_fence_absent = bool(reports) and all(observed.fence not in report.alarms for report in reports)
+    if copy_pod is None and (is_fence_absent or _has_any_succeeded(pods)):
         return enter("Aborting", attempt=attempt.model_copy(update={"lifted_at": observed.at}))
-    steps = delete_pods(observed, keep=pods[-2:])
-    if not pods or pods[-1].age(observed.at) >= (LIFT_INTERVAL if has_finished(pods[-1]) else LIFT_TIMEOUT):
+    if observed.is_namespace_terminating:
+        return _lift_without_pod(observed)
+    steps = delete_pods(observed, keep=(*pods[:1], *pods[-2:]))
+    if not pods or pods[-1].age(observed.at) >= _lift_interval(pods):
         steps = (*_start_lift(observed, task_id), *steps)
     problem = _find_lift_problem(observed, pods) or _find_stuck_copy_pod(observed, copy_pod)
     return Plan(steps=steps, waiting="Lifting the source's fence.", problem=problem)
+
+
+def _has_any_succeeded(pods: list[Pod]) -> bool:
+    return any(isinstance(helper_status(pod), Succeeded) for pod in pods)
+
+
+def _lift_interval(pods: list[Pod]) -> timedelta:
+    minimum = MIN_LIFT_INTERVAL if has_finished(pods[-1]) else LIFT_TIMEOUT
+    return min(max((pods[-1].created_at - pods[0].created_at) / 2, minimum), MAX_LIFT_INTERVAL)
+
+
+def _lift_without_pod(observed: Observation) -> Plan:
+    """Lift the fence from the operator's process, because a namespace that is being deleted accepts no pod."""
+    fenced = [report for report in observed.source_reports if observed.fence in report.alarms]
+    steps = (*(LiftSource(report.endpoint, observed.fence) for report in fenced[:1]), *delete_pods(observed))
+    if observed.source_reports and not observed.rejection:
+        return Plan(steps=steps, waiting="Lifting the source's fence.")
+    message = sentences(
+        "The source may still reject writes. No pod can lift its fence, because the namespace is being deleted",
+        observed.rejection or "The operator cannot reach the source itself",
+        f"Follow the instructions in Secret {record_name(observed.migration)} of namespace "
+        f"{observed.operator_namespace}, which remains after the deletion",
+    )
+    return Plan(steps=steps, problem=Problem(reason=MigrationReason.LIFT_FAILED, message=message))
+
+
+def leaves_fence_to_user(observed: Observation) -> bool:
+    """Whether the deletion of the namespace has waited long enough for the lift, and the fence record will remain."""
+    deleted_at = observed.migration.metadata.deletion_timestamp
+    if deleted_at is None or observed.record is None or not observed.is_namespace_terminating:
+        return False
+    # After a long absence, the operator must still get its chance to lift the fence.
+    return not observed.source_reports and observed.at - deleted_at >= NAMESPACE_DELETION_TIMEOUT
+
+
+def _uses_recorded_credentials(observed: Observation) -> bool:
+    return not observed.has_source_secrets and observed.record is not None and bool(observed.credentials)
 
 
 def _start_lift(observed: Observation, task_id: str) -> tuple[Step, ...]:
@@ -146,11 +201,16 @@ def _start_lift(observed: Observation, task_id: str) -> tuple[Step, ...]:
         source_cluster_id=observed.source.cluster_id,
         fence_id=observed.fence.member_id,
     )
-    return start_pod(observed, task, task_id)
+    if not _uses_recorded_credentials(observed):
+        return start_pod(observed, task, task_id)
+    secret = observed.builder.secret(observed.attempt, observed.credentials)
+    steps = start_pod(observed, task, task_id, credentials_secret=secret["metadata"]["name"])
+    return steps if observed.replacement_secret else (Create(secret), *steps)
 
 
 def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None:
-    causes = [blocker.message for blocker in find_pod_blockers(observed)]
+    blockers = find_image_blockers(observed) if _uses_recorded_credentials(observed) else find_pod_blockers(observed)
+    causes = [blocker.message for blocker in blockers]
     if pods and (problem := find_start_problem(observed, pods[-1])):
         causes.append(problem.message)
     finished = [pod for pod in pods if has_finished(pod)]
@@ -158,6 +218,8 @@ def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None
         causes.append(failure.message)
     if observed.rejection and not pods:
         causes.append(observed.rejection)
+    if pods and pods[0].age(observed.at) >= LIFT_TIMEOUT and not _has_any_succeeded(pods):
+        causes.append(f"Pod {pods[0].name} did not finish within {LIFT_TIMEOUT.seconds} seconds")
     if not causes:
         return None
     message = sentences("The source may still reject writes, because its fence cannot be lifted", causes[0])

@@ -18,7 +18,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
 )
 from etcd_operator.controllers.migration.plan.steps import Create, Plan, abort, enter
 from etcd_operator.controllers.migration.plan.verify import Comparison, compare
-from etcd_operator.controllers.migration.resources import attempt_name, source_connection
+from etcd_operator.controllers.migration.resources import attempt_name, source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation, deadline_of
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
@@ -120,6 +120,7 @@ def _copy_task(observed: Observation) -> CopyTask:
         uid=metadata.uid,
         namespace=metadata.namespace,
         name=metadata.name,
+        target=target_connection(observed.member_urls),
     )
 
 

@@ -42,11 +42,15 @@ def find_unreadable_object(observed: Observation) -> Problem | None:
     return _problem(MigrationReason.OBJECT_UNREADABLE, f"Cannot read {name}", observed.unreadable[name], action)
 
 
-def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
-    """Yield the problems that keep a helper pod from reaching the source."""
+def find_image_blockers(observed: Observation) -> Iterator[Problem]:
     if not observed.image:
         message = "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
         yield _problem(MigrationReason.IMAGE_UNKNOWN, message)
+
+
+def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
+    """Yield the problems that keep a helper pod from reaching the source."""
+    yield from find_image_blockers(observed)
     source = observed.migration.spec.source
     for field, reference in (("tlsRef", source.tls_ref), ("passwordRef", source.password_ref)):
         if reference is None or f"Secret {reference.name}" in observed.unreadable:

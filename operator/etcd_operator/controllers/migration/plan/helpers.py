@@ -6,6 +6,7 @@ EtcdCluster after the data was copied. `controllers.migration` defines the other
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from etcd_operator.api.binding import ApiServerBindingSpec, BindingMigration
 from etcd_operator.controllers.migration.plan.steps import (
@@ -41,9 +42,11 @@ def pod_name(observed: Observation, purpose: Purpose) -> str:
     return f"{observed.migration.metadata.name}-{purpose.removeprefix('migration-')}-{suffix}"
 
 
-def start_pod(observed: Observation, task: MigrationTask, task_id: str) -> tuple[Step, ...]:
-    """Create the pod for a task, after the NetworkPolicy that it may need."""
-    builder = observed.builder
+def start_pod(
+    observed: Observation, task: MigrationTask, task_id: str, *, credentials_secret: str = ""
+) -> tuple[Step, ...]:
+    """Create the pod for a task, after the NetworkPolicy that it may need. See `Builder` for `credentials_secret`."""
+    builder = replace(observed.builder, credentials_secret=credentials_secret)
     create = Create(builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id))
     # The unreadable object may be the target, whose spec defines the policy. The existing policy is then kept.
     policy = None if observed.unreadable else builder.policy()

@@ -6,7 +6,7 @@ blocked), and once more when it starts. `controllers.migration` defines the othe
 """
 
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 from etcd_operator.api.binding import BindingMigration
@@ -26,15 +26,14 @@ from etcd_operator.controllers.migration.plan.helpers import (
 )
 from etcd_operator.controllers.migration.plan.steps import Plan, Step, enter
 from etcd_operator.controllers.migration.resources import source_connection, target_connection
-from etcd_operator.controllers.migration.state import Observation
-from etcd_operator.core.etcd.fence import fence_id
-from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import settings_digest
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, SourceFacts, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -43,6 +42,8 @@ from etcd_operator.core.problem import Problem, sentences
 #: A check reads every key name, so a successful one is repeated only at the maximum interval. A failed one is repeated
 #: after a quarter of the time for which the migration has been blocked, within these bounds.
 MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL = timedelta(seconds=30), timedelta(minutes=30)
+#: An older request for a cutover is aborted, so that the downtime does not start unattended when the operator returns.
+MAX_REQUEST_AGE = timedelta(minutes=5)
 #: The length of an attempt's ID, which must fit into the name of an EtcdRestore.
 _ATTEMPT_ID_CHARS = 8
 
@@ -66,7 +67,7 @@ class Preflight:
 def plan_preflight(observed: Observation) -> Plan:
     """Plan the phases Checking, Blocked and ReadyForCutover."""
     if observed.migration.spec.cutover:
-        return start_cutover(observed) if observed.status.cutover_allowed else _refuse_cutover()
+        return start_cutover(observed) if observed.status.cutover_allowed else refuse_cutover()
     preflight = run_checks(observed)
     steps, waiting = check_control_plane(observed)
     readiness = observed.binding_readiness if not steps and not waiting else None
@@ -78,17 +79,17 @@ def plan_preflight(observed: Observation) -> Plan:
     return Plan(changes=changes | report(observed, preflight), steps=(*steps, *preflight.steps), waiting=waiting)
 
 
-def _refuse_cutover() -> Plan:
+def refuse_cutover() -> Plan:
     """Block a migration whose `spec.cutover` was true from the start, and change nothing else.
 
-    The object may have lost its status, and with it the record of an earlier cutover, which must not run twice.
+    The object may be a copy of an earlier migration, whose cutover must be neither repeated nor aborted.
     """
     message = (
         "No cutover starts, because spec.cutover was already true when the operator first saw this object. It may be "
         "a copy of an earlier migration. To migrate, set spec.cutover to false, and to true after the checks pass."
     )
     blocker = Finding(reason=MigrationReason.CUTOVER_NOT_REQUESTED, message=message)
-    return Plan(changes={"phase": "Blocked", "blockers": (blocker,)})
+    return Plan(changes={"phase": "Blocked", "blockers": (blocker,), "cutover_allowed": None, "attempt": None})
 
 
 def start_cutover(observed: Observation) -> Plan:
@@ -97,14 +98,28 @@ def start_cutover(observed: Observation) -> Plan:
     A lasting blocker aborts the attempt instead of delaying it. Otherwise, the downtime could start unattended whenever
     the blocker is resolved.
     """
+    if observed.migration.metadata.generation == 1:
+        return refuse_cutover()  # The object was recreated with its status.
     attempt_id = observed.fresh_id[-_ATTEMPT_ID_CHARS:]
     attempt = Attempt(
         id=attempt_id,
-        fence_id=hex_id(fence_id(f"{observed.migration.metadata.uid}/{attempt_id}")),
+        fence_id=attempt_fence_id(observed.migration, attempt_id),
         started_at=observed.at,
     )
     cleared = dict.fromkeys(("cutover_allowed", "fenced_at", "opened_at", "verification"))
+    requested_at = _cutover_requested_at(observed)
+    if requested_at and observed.at - requested_at > MAX_REQUEST_AGE:
+        message = f"spec.cutover was set at {timestamp(requested_at)}, and the operator could not start in time."
+        cause = Finding(reason=MigrationReason.DEADLINE_EXCEEDED, message=message)
+        return enter("Aborting", attempt=attempt.model_copy(update={"abort": cause}), blockers=(), **cleared)
     return enter("Preparing", attempt=attempt, blockers=(), **cleared)
+
+
+def _cutover_requested_at(observed: Observation) -> datetime | None:
+    """Return the latest time at which `spec.cutover` can have changed, or None if the API server does not say."""
+    entries = observed.raw["metadata"].get("managedFields") or ()
+    owners = (entry for entry in entries if "f:cutover" in ((entry.get("fieldsV1") or {}).get("f:spec") or ()))
+    return min((datetime.fromisoformat(entry["time"]) for entry in owners if entry.get("time")), default=None)
 
 
 def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:

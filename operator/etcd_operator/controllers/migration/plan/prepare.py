@@ -9,6 +9,7 @@ from datetime import timedelta
 
 from etcd_operator.controllers.migration.plan.helpers import instruct_binding, standby_instructions
 from etcd_operator.controllers.migration.plan.preflight import Preflight, check_control_plane, report, run_checks
+from etcd_operator.controllers.migration.plan.record import record_lift_command
 from etcd_operator.controllers.migration.plan.steps import Create, FenceTarget, Patch, Plan, abort, enter
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.settings import inherited_settings_annotation
@@ -20,7 +21,7 @@ PREPARE_TIMEOUT = timedelta(minutes=10)
 
 
 def plan_preparing(observed: Observation) -> Plan:
-    """Check again, create the snapshot's claim, start the node agents, and fence the target."""
+    """Check again, create the snapshot's claim and the fence record, start the node agents, and fence the target."""
     preflight = run_checks(observed)
     plan = _find_blocker(observed, preflight) or _prepare(observed, preflight)
     if observed.at >= observed.attempt.started_at + PREPARE_TIMEOUT and plan.changes.get("phase") != "Aborting":
@@ -64,6 +65,8 @@ def _prepare(observed: Observation, preflight: Preflight) -> Plan:
         return Plan(waiting=waiting)
     if observed.claim is None:
         return Plan(steps=(Create(observed.builder.claim(observed.attempt, preflight.facts.size_bytes)),))
+    if steps := record_lift_command(observed, preflight.source):
+        return Plan(steps=steps)
     plan = _record_settings(observed) or _start_node_agents(observed, preflight.source.cluster_id)
     return plan or _fence_target(observed)
 

@@ -12,15 +12,16 @@ therefore cannot both take effect.
 from dataclasses import replace
 
 from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
-from etcd_operator.controllers.migration.plan.abort import plan_aborting, running_copy_pod
+from etcd_operator.controllers.migration.plan.abort import leaves_fence_to_user, plan_aborting, running_copy_pod
 from etcd_operator.controllers.migration.plan.cutover import enforce_deadline, plan_fenced_phase
 from etcd_operator.controllers.migration.plan.findings import find_unreadable_object
 from etcd_operator.controllers.migration.plan.helpers import delete_binding, delete_pods
-from etcd_operator.controllers.migration.plan.preflight import plan_preflight, start_cutover
+from etcd_operator.controllers.migration.plan.preflight import plan_preflight, refuse_cutover, start_cutover
 from etcd_operator.controllers.migration.plan.prepare import plan_preparing
+from etcd_operator.controllers.migration.plan.record import delete_record
 from etcd_operator.controllers.migration.plan.steps import Patch, Plan, Step, abort, delete_object, enter
 from etcd_operator.controllers.migration.plan.switch import plan_completed, plan_switching
-from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER
 from etcd_operator.core.migration.reasons import MigrationReason
 
@@ -33,6 +34,8 @@ ACTIVE_PHASES = (*CANCELABLE_PHASES, "Switching", "Aborting")
 def plan_migration(observed: Observation) -> Plan:
     """Return the next phase, or the next steps of the current one."""
     phase = observed.status.phase
+    if _has_status_of_another_object(observed):
+        return refuse_cutover()
     if observed.is_terminating and not _delays_deletion(observed):
         return _finalize(observed)
     if phase in CANCELABLE_PHASES and (plan := _stop_cutover(observed)):
@@ -42,6 +45,13 @@ def plan_migration(observed: Observation) -> Plan:
         return Plan(steps=finalizer)  # It must exist before there is anything to clean up.
     plan = _plan_phase(observed)
     return replace(plan, steps=(*plan.steps, *finalizer))
+
+
+def _has_status_of_another_object(observed: Observation) -> bool:
+    """Whether the object was recreated with the status of an unfinished cutover, which may have ended since."""
+    if observed.status.phase not in ACTIVE_PHASES or observed.status.attempt is None:
+        return False
+    return observed.attempt.fence_id != attempt_fence_id(observed.migration, observed.attempt.id)
 
 
 def _plan_phase(observed: Observation) -> Plan:
@@ -122,7 +132,7 @@ def _delays_deletion(observed: Observation) -> bool:
     In the phase Switching, it does not wait if the target or the binding that the next step needs is gone.
     """
     if observed.status.phase != "Switching":
-        return observed.status.phase in ACTIVE_PHASES
+        return observed.status.phase in ACTIVE_PHASES and not leaves_fence_to_user(observed)
     return observed.binding is not None if observed.status.opened_at else observed.cluster is not None
 
 
@@ -131,4 +141,6 @@ def _finalize(observed: Observation) -> Plan:
     steps = (*delete_pods(observed), *delete_object("NetworkPolicy", observed.policy))
     if observed.status.phase != "Switching":
         steps += delete_binding(observed)
+    if observed.status.opened_at:
+        steps += delete_record(observed)
     return Plan(steps=steps or _set_finalizer(observed.migration, wanted=False))

@@ -26,6 +26,13 @@ class ApplyPolicy:
 
 
 @dataclass(frozen=True, slots=True)
+class ApplyRecord:
+    """Create or update the fence record."""
+
+    manifest: Manifest = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class Patch:
     """Send a merge patch to the object with this UID."""
 
@@ -39,6 +46,8 @@ class Delete:
     kind: str
     name: str
     uid: str
+    #: Empty for the namespace of the EtcdMigration.
+    namespace: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +66,15 @@ class OpenTarget:
     fence: Alarm
 
 
-Step = Create | ApplyPolicy | Patch | Delete | FenceTarget | OpenTarget
+@dataclass(frozen=True, slots=True)
+class LiftSource:
+    """Disarm the source's fence from the operator's process, because no pod can start."""
+
+    endpoint: Endpoint
+    fence: Alarm
+
+
+Step = Create | ApplyPolicy | ApplyRecord | Patch | Delete | FenceTarget | OpenTarget | LiftSource
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

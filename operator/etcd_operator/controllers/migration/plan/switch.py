@@ -9,7 +9,8 @@ from datetime import timedelta
 
 from etcd_operator.controllers.migration.plan.cutover import describe_restore_failure
 from etcd_operator.controllers.migration.plan.helpers import delete_pods, instruct_binding, standby_instructions
-from etcd_operator.controllers.migration.plan.steps import OpenTarget, Patch, Plan, abort, enter
+from etcd_operator.controllers.migration.plan.record import delete_record, withdraw_lift_command
+from etcd_operator.controllers.migration.plan.steps import OpenTarget, Patch, Plan, Step, abort, enter
 from etcd_operator.controllers.migration.plan.verify import compare, lease_pods
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.status import has_finished
@@ -28,7 +29,7 @@ _MANUAL_LIFT_HINT = (
 def plan_switching(observed: Observation) -> Plan:
     """Let the target accept writes, then wait until the API servers of a kubeadm cluster use it."""
     if observed.status.opened_at:
-        return _hand_over_binding(observed) or enter("Completed")
+        return _update_record(observed, delete_record(observed)) or _hand_over_binding(observed) or enter("Completed")
     if observed.is_copy_open:
         return enter("Switching", opened_at=observed.at)
     subject = f"EtcdCluster {observed.cluster_name}"
@@ -52,7 +53,16 @@ def plan_switching(observed: Observation) -> Plan:
         return Plan(steps=comparison.steps, waiting=waiting, problem=comparison.repeated_error or comparison.problem)
     if proof.cluster_id != observed.copy_cluster_id:
         return enter("Switching", verification=proof)  # A quorum recovery has changed the ID.
-    return Plan(steps=(OpenTarget(observed.target.endpoint, observed.fence),))
+    withdrawal = _update_record(observed, withdraw_lift_command(observed))
+    return withdrawal or Plan(steps=(OpenTarget(observed.target.endpoint, observed.fence),))
+
+
+def _update_record(observed: Observation, steps: tuple[Step, ...]) -> Plan | None:
+    if not steps:
+        return None
+    if observed.rejection:
+        return Plan(problem=Problem(reason=MigrationReason.REQUEST_REJECTED, message=observed.rejection))
+    return Plan(steps=steps)
 
 
 def _blocked(*messages: str) -> Plan:
