@@ -37,7 +37,8 @@ def describe_refused_start(observed: Observation, desired: DesiredCluster) -> st
         ancestors = lineage(desired.cluster_id, desired.restore_history)
         return _describe_refusal(
             observed,
-            f"The cluster does not start on its retained volumes, which have etcd cluster {desired.cluster_id}.",
+            f"The cluster does not start on its retained volumes, which have etcd cluster {desired.cluster_id} and "
+            "take precedence over a backup.",
             # Volumes with a former ID are an old copy. Unlike a restore, they would take the revision back.
             lambda served: served.is_ancestor_of(ancestors) and desired.cluster_id not in served.former_cluster_ids,
         )
