@@ -96,7 +96,8 @@ class LeaseReader:
         raise EtcdError(ErrorKind.UNREACHABLE, failure)
 
     async def _read_from(self, endpoint: Endpoint, prefix: str) -> tuple[int, dict[bytes, int]]:
-        revision, written_at = 0, {}
+        revision = 0
+        written_at: dict[bytes, int] = {}
         for start in lease_key_prefixes(prefix):
             async for page in read_pages(self._etcd, endpoint, start, start + b"\xff", keys_only=True):
                 revision = page.revision
