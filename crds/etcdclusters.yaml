@@ -2297,15 +2297,17 @@ spec:
 
                         Acknowledged writes that reached no surviving member are lost permanently. Check the revision in the Available condition first. The operator stops all members and forms a single-member cluster from this member, or from another survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
 
-                        The field takes effect only if you set it after status.quorumLost appears. For a later loss, remove it and set it again.
+                        The field takes effect only if you set it after status.quorumLost appears, and expires if the recovery has not started 10 minutes later. To renew it, or for a later loss, remove it and set it again.
                       type: string
                       maxLength: 63
                       x-kubernetes-validations:
                         - message: must be the name of a member, such as tenant-a-2
                           rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
                     acceptDataLoss:
-                      description: Recover from the forceFrom member even if another member has newer writes, or
-                        cannot be checked for them.
+                      description: |-
+                        Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them.
+
+                        Like forceFrom, it must be set after status.quorumLost appears.
                       type: boolean
                       default: false
                     revisionBump:
@@ -3286,10 +3288,19 @@ spec:
                         type: string
                         maxLength: 512
                     ignoredForceFrom:
-                      description: Value that spec.recovery.forceFrom already had when the loss was recorded. It
-                        does not trigger a recovery.
+                      description: Value of spec.recovery.forceFrom that predates the loss or has expired. It does
+                        not trigger a recovery.
                       type: string
                       maxLength: 512
+                    ignoredAcceptDataLoss:
+                      description: Whether spec.recovery.acceptDataLoss predates the loss or has expired. No recovery
+                        starts until it is unset.
+                      type: boolean
+                    requestExpiresAt:
+                      description: Time when spec.recovery.forceFrom expires, unless the recovery has started.
+                      type: string
+                      format: date-time
+                      maxLength: 64
                 recovery:
                   description: Status of the most recent quorum recovery, if any.
                   type: object

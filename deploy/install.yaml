@@ -4349,8 +4349,11 @@ spec:
                 properties:
                   acceptDataLoss:
                     default: false
-                    description: Recover from the forceFrom member even if another member has newer writes, or cannot
-                      be checked for them.
+                    description: 'Recover from the forceFrom member even if another member has newer writes, or
+                      cannot be checked for them.
+
+
+                      Like forceFrom, it must be set after status.quorumLost appears.'
                     type: boolean
                   forceFrom:
                     description: 'Name of the member to recover the cluster from. Recovery runs once, for the loss
@@ -4363,8 +4366,9 @@ spec:
                       with empty data directories, and their old data is retained.
 
 
-                      The field takes effect only if you set it after status.quorumLost appears. For a later loss,
-                      remove it and set it again.'
+                      The field takes effect only if you set it after status.quorumLost appears, and expires if
+                      the recovery has not started 10 minutes later. To renew it, or for a later loss, remove it
+                      and set it again.'
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
@@ -5410,8 +5414,12 @@ spec:
               quorumLost:
                 description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                 properties:
+                  ignoredAcceptDataLoss:
+                    description: Whether spec.recovery.acceptDataLoss predates the loss or has expired. No recovery
+                      starts until it is unset.
+                    type: boolean
                   ignoredForceFrom:
-                    description: Value that spec.recovery.forceFrom already had when the loss was recorded. It does
+                    description: Value of spec.recovery.forceFrom that predates the loss or has expired. It does
                       not trigger a recovery.
                     maxLength: 512
                     type: string
@@ -5423,6 +5431,11 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  requestExpiresAt:
+                    description: Time when spec.recovery.forceFrom expires, unless the recovery has started.
+                    format: date-time
+                    maxLength: 64
+                    type: string
                   since:
                     description: Time when the loss was first observed. It also identifies the loss.
                     format: date-time
@@ -6807,15 +6820,33 @@ spec:
                 type: boolean
               safetySnapshot:
                 default: true
-                description: 'Whether to back up the current data to the same store first, if etcd still responds.
-                  If that snapshot cannot be taken, change this field to false to continue. It does not apply to
-                  newCluster, which has no current data.
+                description: 'Whether to back up the current data to the same store first. If that snapshot cannot
+                  be taken, change this field to false to continue. It does not apply to newCluster, or to a cluster
+                  in which every member has lost its data.
 
 
                   If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the
                   same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else
                   for the keys in spec.decryption. If none of these exist, it is not encrypted.'
                 type: boolean
+              timeout:
+                default: 30m
+                description: 'How long the request is valid, from the creation of this object or from setting rollback.
+                  Immutable.
+
+
+                  If the members have not switched to the requested data by then, the request fails and changes
+                  no data. The time includes the safety snapshot and the download, so raise it for a large database.
+                  With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply with
+                  forMigration.'
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration between 30s and 24h, such as 1h
+                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') && duration(self)
+                    <= duration('24h')
+                - message: 'is immutable: delete this EtcdRestore and create another'
+                  rule: self == oldSelf
             required:
             - from
             type: object
@@ -6840,6 +6871,11 @@ spec:
                 description: Name of the EtcdCluster.
                 maxLength: 512
                 type: string
+              clusterID:
+                description: etcd cluster ID that the EtcdCluster had when the restore was requested. The restore
+                  replaces no other data.
+                maxLength: 512
+                type: string
               completedAt:
                 description: Time when the cluster started to serve the restored data.
                 format: date-time
@@ -6850,8 +6886,8 @@ spec:
                   problem needs attention.
 
 
-                  Ready: the restore has completed or, if spec.rollback is true, has been rolled back. A Skipped
-                  restore is Ready only if the restore history of the EtcdCluster records that outcome.'
+                  Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False
+                  if Skipped.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -6894,6 +6930,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              expiresAt:
+                description: Time when the restore or rollback fails, unless the members have switched to its data.
+                  See spec.timeout.
+                format: date-time
+                maxLength: 64
+                type: string
               message:
                 description: Human-readable details of the phase, including any action to take.
                 maxLength: 4096
@@ -6910,7 +6952,7 @@ spec:
                   to the restored data. RollingBack: they are returning to the previous data. Completed, Failed,
                   RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished,
                   and the restore did not run again. Canceled: spec.rollback was set before the restore started.
-                  The restore starts if you unset it.'
+                  It starts if you unset that field within spec.timeout.'
                 enum:
                 - Pending
                 - Snapshotting

@@ -228,6 +228,8 @@ def restore(
 
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
+
+    The restore expires unless the members switch to the backup within 30 minutes, or within a longer --timeout.
     """
     from kubectl_etcd.commands.backups import restore_backup, roll_back
     from kubectl_etcd.commands.upload import restore_file

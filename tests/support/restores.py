@@ -93,6 +93,8 @@ def restore_observation(
 ) -> Observation:
     """Build an observation. By default, the restore's status already names its source."""
     fields = {"source": SOURCE.model_dump(by_alias=True, mode="json"), "phase": "Pending"} if status is None else status
+    if fields and existing:
+        fields = {"clusterID": "c1", **fields}
     raw = manifest(status=fields, **spec)
     return Observation(
         restore=EtcdRestore.model_validate(raw),

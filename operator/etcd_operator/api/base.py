@@ -138,6 +138,8 @@ class ObjectMeta(ApiModel):
     finalizers: tuple[str, ...] = ()
     creation_timestamp: Time | None = None
     deletion_timestamp: Time | None = None
+    #: Empty in the watch cache.
+    managed_fields: tuple[dict[str, Any], ...] = Field(default=(), exclude=True, repr=False)
 
 
 class LocalObjectReference(ApiModel):

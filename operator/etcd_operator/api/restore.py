@@ -20,12 +20,12 @@ from etcd_operator.api.base import (
     Rule,
     Time,
 )
-from etcd_operator.api.cel import exactly_one_of, immutable
+from etcd_operator.api.cel import exactly_one_of, immutable, is_duration
 from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
 from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.store import BackupLocation
-from etcd_operator.api.units import Quantity
+from etcd_operator.api.units import Duration, Quantity
 
 #: Same constraints as the name of an EtcdCluster, from which Service names are derived.
 _CLUSTER_NAME = Field(min_length=1, max_length=48, pattern="^[a-z]([-a-z0-9]*[a-z0-9])?$")
@@ -39,6 +39,12 @@ SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
+DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT = Duration("30m"), Duration("24h")
+_TIMEOUT_RULE = Rule(
+    f"{is_duration('self')} && duration(self) >= duration('30s')"
+    f" && duration(self) <= duration('{MAX_RESTORE_TIMEOUT}')",
+    f"must be a duration between 30s and {MAX_RESTORE_TIMEOUT}, such as 1h",
+)
 
 #: Accepts any field except `bootstrap`. The API server validates the others when the EtcdCluster is created.
 _NEW_CLUSTER_SPEC_SCHEMA = {
@@ -113,8 +119,8 @@ class EtcdRestoreSpec(ApiModel):
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
-    """Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be
-    taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
+    """Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field
+    to false to continue. It does not apply to newCluster, or to a cluster in which every member has lost its data.
 
     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients.
     Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If
@@ -122,6 +128,13 @@ class EtcdRestoreSpec(ApiModel):
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
+    timeout: Annotated[Duration, _TIMEOUT_RULE, _IMMUTABLE] = DEFAULT_RESTORE_TIMEOUT
+    """How long the request is valid, from the creation of this object or from setting rollback. Immutable.
+
+    If the members have not switched to the requested data by then, the request fails and changes no data. The time
+    includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the
+    wait until the EtcdCluster is created. It does not apply with forMigration.
+    """
     for_migration: Annotated[bool, _IMMUTABLE] = False
     """Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
 
@@ -181,12 +194,16 @@ class EtcdRestoreStatus(ApiModel):
     written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack:
     they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object
     was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set
-    before the restore started. The restore starts if you unset it.
+    before the restore started. It starts if you unset that field within spec.timeout.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
     cluster: ShortText | None = None
     """Name of the EtcdCluster."""
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
+    """etcd cluster ID that the EtcdCluster had when the restore was requested. The restore replaces no other data."""
+    expires_at: Time | None = None
+    """Time when the restore or rollback fails, unless the members have switched to its data. See spec.timeout."""
     backup: ShortText | None = None
     """Name of the backup."""
     source: RestoreSource | None = None
@@ -200,8 +217,7 @@ class EtcdRestoreStatus(ApiModel):
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
-    Ready: the restore has completed or, if spec.rollback is true, has been rolled back. A Skipped restore is Ready only
-    if the restore history of the EtcdCluster records that outcome.
+    Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False if Skipped.
     """
 
 

@@ -28,6 +28,7 @@ from kubectl_etcd.model.backups import (
     choose_latest,
     default_template,
     generated_name,
+    restore_timeout,
     taken_at,
 )
 from kubectl_etcd.model.members import is_hibernated
@@ -121,6 +122,7 @@ def restore_backup(
     effects = consequences.of_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, effects, options)
     spec: Manifest = {"from": {"backupRef": {"name": backup.metadata.name}}, "safetySnapshot": safety_snapshot}
+    spec |= restore_timeout(options.timeout_seconds)
     if decryption:
         spec["decryption"] = decryption
     result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
@@ -176,6 +178,11 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
             "cluster empty. To cancel an unfinished migration, set its spec.cutover to false."
         )
     changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
+    if restore.spec.rollback and restore.status.phase in FINISHED_RESTORE_PHASES and not options.dry_run:
+        # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
+        cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
+        removed = progress.Progress("The earlier request was removed.", done=True)
+        changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds)
     result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)
 

@@ -40,11 +40,12 @@ def recover_quorum(
     effects = consequences.of_recovery(cluster, source, revisions, accept_data_loss=accept_data_loss)
     changes.confirm(kubectl, cluster, effects, options)
 
-    if loss.ignored_force_from == source and not options.dry_run:
-        # The operator ignores a spec.recovery.forceFrom that was already set when the quorum was lost. To request the
-        # same member again, clear the field and wait until the operator has seen that.
+    earlier = cluster.spec.recovery
+    if (earlier.force_from or earlier.accept_data_loss) and not options.dry_run:
+        # An earlier request may predate the loss or have expired. The operator accepts the same values again only after
+        # it has seen them removed.
         cleared = changes.patch(kubectl, cluster, _request(None))
-        removed = Progress("The request from an earlier quorum loss was removed.", done=True)
+        removed = Progress("The earlier request was removed.", done=True)
         changes.wait(kubectl, EtcdCluster, cleared, lambda _: removed, options.timeout_seconds)
     # The confirmation applies only to the quorum loss that was shown to the user.
     if _open_loss(changes.get_active_cluster(kubectl, name)).since != loss.since:
@@ -56,7 +57,7 @@ def recover_quorum(
     try:
         changes.finish(kubectl, EtcdCluster, result, options, verb="recovery requested", check=check)
     except OperationError as error:
-        # Remove the request. Otherwise, the recovery would start unattended once the cause of the rejection is gone.
+        # Remove the request. Otherwise, the recovery could start unattended once the cause of the rejection is gone.
         changes.patch(kubectl, cluster, _request(None))
         advice = "To set acceptDataLoss, pass --accept-data-loss." if "acceptDataLoss" in str(error) else ""
         raise CommandError(sentences(str(error), "The request was removed.", advice)) from None

@@ -8,7 +8,12 @@ from rich.table import Table
 from etcd_operator.api.backup import EtcdBackup, Verification
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.encryption import Encryption
-from etcd_operator.api.restore import MAX_RESTORE_NAME_LENGTH, SAFETY_SNAPSHOT_LABEL
+from etcd_operator.api.restore import (
+    DEFAULT_RESTORE_TIMEOUT,
+    MAX_RESTORE_NAME_LENGTH,
+    MAX_RESTORE_TIMEOUT,
+    SAFETY_SNAPSHOT_LABEL,
+)
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.succession import Contents, compare_backups, describe_backups
@@ -152,3 +157,10 @@ def _note(backup: EtcdBackup) -> str | None:
     if ready and backup.status.phase in ("Pending", "Failed"):
         return ready.reason
     return backup.status.warning or ("SafetySnapshot" if SAFETY_SNAPSHOT_LABEL in backup.metadata.labels else None)
+
+
+def restore_timeout(wait_seconds: float) -> Manifest:
+    """Return the spec fields that keep an EtcdRestore valid for as long as the user is prepared to wait for it."""
+    if wait_seconds <= DEFAULT_RESTORE_TIMEOUT.total_seconds():
+        return {}
+    return {"timeout": f"{min(wait_seconds, MAX_RESTORE_TIMEOUT.total_seconds()):.0f}s"}

@@ -34,21 +34,23 @@ def wait_restore_condition(etcd: Etcd, name: str, *expected_text: str) -> str:
     return find_condition_text(observed, *expected_text)
 
 
-def test_concurrent_restores_run_sequentially(etcd: Etcd, s3: S3Server) -> None:
+def test_only_one_of_two_concurrent_restores_runs(etcd: Etcd, s3: S3Server) -> None:
     create_with_backup(etcd, s3)
     apply_backup(etcd, "newer", store_of(etcd, s3))
     wait_backup_state(etcd, "newer", "Completed", timeout=90)
     restore(etcd, "one", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "old"}}})
     restore(etcd, "two", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "newer"}}})
+    outcomes = {"Completed", "Failed"}
     ended = etcd.cluster.wait_for(
-        lambda observed: {item.get("status", {}).get("phase") for item in observed.values()} == {"Completed"},
+        lambda observed: {item.get("status", {}).get("phase") for item in observed.values()} == outcomes,
         "etcdrestores",
         etcd.namespace,
-        what="both restores to complete",
+        what="one restore to complete and the other to fail",
         timeout=2 * RESTORE_TIMEOUT_SECONDS,
     )
-    last = max(ended, key=lambda name: ended[name]["status"]["completedAt"])
-    assert etcd.read("greeting") == {"one": "old", "two": "new"}[last]
+    names = {item["status"]["phase"]: name for name, item in ended.items()}
+    assert find_condition_text(ended[names["Failed"]], "after this restore was requested")
+    assert etcd.read("greeting") == {"one": "old", "two": "new"}[names["Completed"]]
     etcd.wait_reconciled()
 
 

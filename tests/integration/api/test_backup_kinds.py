@@ -88,6 +88,7 @@ CRON_MESSAGE = "must be a cron expression of five fields"
             "spec",
             "must specify exactly one of clusterRef or newCluster",
         ),
+        (restore(timeout="25h"), "spec.timeout", "must be a duration between 30s and 24h"),
         (restore(newCluster={"name": "B"}), "spec.newCluster.name", "should match"),
         (restore(newCluster={"name": "b"}, rollback=True), "spec", "rollback must be false if newCluster is set"),
         (
@@ -145,6 +146,7 @@ def test_schedule_defaults_retain_all_backups(kubectl: Kubectl) -> None:
     ("before", "after", "field", "message"),
     [
         (schedule(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "backups of the previous cluster"),
+        (restore(), {"timeout": "1h"}, "spec.timeout", "is immutable"),
         (restore(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "delete this EtcdRestore and create another"),
         (restore(), {"from": {"location": {"name": "b"}}}, "spec.from", "delete this EtcdRestore and create another"),
         (restore(), {"clusterRef": None, "newCluster": {"name": "b"}}, "spec", "delete this EtcdRestore and create"),

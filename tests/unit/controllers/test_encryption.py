@@ -144,7 +144,7 @@ def test_restore_changes_nothing_until_it_has_the_key(
     assert (world.status()["phase"], degraded["status"], degraded["reason"]) == ("Pending", "True", reason)
     assert set(world.objects) == before
     assert world.request() is None
-    assert bool(result.requeue_after) == ("decryption" in spec)
+    assert result.requeue_after == (10 if "decryption" in spec else 1800), "the Secret is polled, or the expiry is next"
 
     world.put(identity_secret(KEY_FILE))
     world.change("EtcdRestore", "back", {"spec": {"decryption": KEYS}})

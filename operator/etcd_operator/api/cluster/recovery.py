@@ -89,11 +89,14 @@ class RecoverySpec(ApiModel):
     condition first. The operator stops all members and forms a single-member cluster from this member, or from another
     survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
 
-    The field takes effect only if you set it after status.quorumLost appears. For a later loss, remove it and set it
-    again.
+    The field takes effect only if you set it after status.quorumLost appears, and expires if the recovery has not
+    started 10 minutes later. To renew it, or for a later loss, remove it and set it again.
     """
     accept_data_loss: bool = False
-    """Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them."""
+    """Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them.
+
+    Like forceFrom, it must be set after status.quorumLost appears.
+    """
     revision_bump: Annotated[int, Field(ge=1, le=2**53)] | None = None
     """Amount added to the highest known etcd revision after a restore, a rollback or a recovery with forceFrom, so that
     clients never see the revision go backwards.
@@ -117,7 +120,11 @@ class QuorumLost(ApiModel):
     members: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Members that were down when the loss was first observed."""
     ignored_force_from: ShortText | None = None
-    """Value that spec.recovery.forceFrom already had when the loss was recorded. It does not trigger a recovery."""
+    """Value of spec.recovery.forceFrom that predates the loss or has expired. It does not trigger a recovery."""
+    ignored_accept_data_loss: bool | None = None
+    """Whether spec.recovery.acceptDataLoss predates the loss or has expired. No recovery starts until it is unset."""
+    request_expires_at: Time | None = None
+    """Time when spec.recovery.forceFrom expires, unless the recovery has started."""
 
 
 class RecoveryStatus(ApiModel):

@@ -35,6 +35,10 @@ class RestoreRequest(ApiModel):
     """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
     for_migration: bool = False
     """Restore an exact copy for a migration; see `EtcdRestoreSpec.for_migration`. Not needed for a rollback."""
+    expires_at: Time | None = None
+    """Time on the API server's clock from which the members no longer switch to the requested data."""
+    cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
+    """etcd cluster ID of the data that the request may replace."""
     revision: int | None = None
     """etcd revision of the backup, if known."""
     keys: int | None = None

@@ -5,6 +5,7 @@ The controller requests a restore by writing an annotation on the EtcdCluster, a
 
 import structlog
 
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
 from etcd_operator.clients.kube.metadata import ensure_annotation, ensure_finalizer
@@ -58,6 +59,9 @@ class EtcdRestoreController(BaseController[Memory]):
         try:
             if observed.damaged_backup:  # Do this first: a restore is not evaluated again after it reports failure.
                 await self._mark_backup_damaged(observed, observed.damaged_backup)
+            if observed.is_failure_unrecorded and not memory.terminating:
+                await self._record_failure(observed)
+                return Result()
             if memory.terminating or is_finished(observed.restore):
                 await self._clean_up(observed)
                 if not memory.terminating:
@@ -74,7 +78,8 @@ class EtcdRestoreController(BaseController[Memory]):
         status_changed = await self._update_status(memory.key, observed, step)
         if acted or status_changed:
             return Result(requeue_after=0.0)
-        return Result(requeue_after=step.requeue_after if isinstance(step, Problem) else None)
+        delays = (step.requeue_after if isinstance(step, Problem) else None, observed.seconds_until_expiry)
+        return Result(requeue_after=min(filter(None, delays), default=None))
 
     async def _execute(self, observed: Observation, step: RestoreStep) -> bool:
         """Execute the step and return whether it wrote anything."""
@@ -110,8 +115,20 @@ class EtcdRestoreController(BaseController[Memory]):
             return
         assert step.request.location is not None
         message = f"Restoring backup {step.request.location.stored_name} to EtcdCluster {observed.cluster_name}."
-        warning = f" No safety snapshot was taken. {step.snapshot_error}" if step.snapshot_error else ""
-        self._events.emit(observed.raw, "Warning" if warning else "Normal", "Restoring", message + warning)
+        if observed.restore.spec.safety_snapshot and observed.snapshot is None:
+            message += " No safety snapshot was taken, because no member has data."
+        self._events.emit(observed.raw, "Normal", "Restoring", message)
+
+    async def _record_failure(self, observed: Observation) -> None:
+        """Submit a request that has expired and names no backup. The EtcdCluster refuses it and adds it to its history.
+
+        Otherwise the restore would be a new request when a GitOps tool recreates it from its manifest.
+        """
+        if observed.request or observed.blocking_restore:
+            return
+        await ensure_finalizer(self._kube, observed.raw, RESTORE_FINALIZER, wanted=True)
+        expired = RestoreRequest(id=observed.id, expires_at=observed.restore.metadata.creation_timestamp)
+        await execute.set_request(self._kube, observed, expired)
 
     async def _clean_up(self, observed: Observation) -> None:
         """Withdraw the request of a finished or deleted restore, then remove the finalizer.

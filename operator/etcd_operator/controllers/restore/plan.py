@@ -14,6 +14,7 @@ from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, EtcdCluster
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, TOO_LARGE
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
+from etcd_operator.controllers.restore import consent
 from etcd_operator.controllers.restore.state import (
     Observation,
     SafetySnapshot,
@@ -35,6 +36,10 @@ IDENTITY_POLL_SECONDS = 10.0
 #: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
 _READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
 _SKIP_SNAPSHOT_HINT = "To restore without a safety snapshot, set spec.safetySnapshot to false."
+_NEW_CLUSTER_HINT = (
+    "This restore does not replace data that the cluster gets later. To create a cluster from a backup, use "
+    "spec.newCluster, or spec.bootstrap.from in the EtcdCluster."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,10 +56,9 @@ class TakeSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class SubmitRequest:
-    """Request a restore or rollback. `snapshot_error` explains why a requested safety snapshot is missing."""
+    """Request a restore or rollback."""
 
     request: RestoreRequest
-    snapshot_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,19 +90,11 @@ def _skip_finished_request(observed: Observation) -> RestoreStep | None:
     if _has_started(observed):
         return None
     request_id = observed.restore.request_id
-    rollback = observed.restore.spec.rollback
-    history = (observed.cluster.status.restore_history if observed.cluster else None) or ()
-    reason = RestoreReason.ROLLBACK_SKIPPED if rollback else RestoreReason.ALREADY_FINISHED
-    if request_key(request_id, rollback=True) in history:
+    if request_key(request_id, rollback=True) in observed.history:
         outcome = "was rolled back"
-        if rollback:
-            reason = RestoreReason.ALREADY_ROLLED_BACK
-    elif request_id in history:
+    elif request_id in observed.history:
         outcome = "already ran"
-        # The history records the cutover. The verification of the restored data follows it and can fail.
-        if not rollback and observed.progress and observed.progress.phase == "Completed":
-            reason = RestoreReason.ALREADY_RESTORED
-    elif request_id + ABANDONED_SUFFIX in history:
+    elif request_id + ABANDONED_SUFFIX in observed.history:
         outcome = "failed or was canceled"
     elif is_marked_finished(observed.restore):
         outcome = "already finished"
@@ -106,14 +102,14 @@ def _skip_finished_request(observed: Observation) -> RestoreStep | None:
         return None
     message = (
         "This restore was skipped and changed no data, because an earlier EtcdRestore with the same name and the same "
-        f"backup {outcome}. "
+        f"backup {outcome}. This object does not become Ready, and you can delete it. "
         "To restore again, create an EtcdRestore with a different name."
     )
-    if reason is RestoreReason.ALREADY_FINISHED:
-        message += " This object does not become Ready, and you can delete it."
-    if reason is RestoreReason.ROLLBACK_SKIPPED:
+    if not observed.restore.spec.rollback:
+        return Problem(reason=RestoreReason.ALREADY_FINISHED, message=message)
+    if request_key(request_id, rollback=True) not in observed.history:
         message += " To request a rollback, recreate this object without spec.rollback, then set spec.rollback to true."
-    return Problem(reason=reason, message=message)
+    return Problem(reason=RestoreReason.ROLLBACK_SKIPPED, message=message)
 
 
 def _has_started(observed: Observation) -> bool:
@@ -129,8 +125,9 @@ def _has_started(observed: Observation) -> bool:
 def _check_cluster_exists(observed: Observation) -> RestoreStep | None:
     if observed.cluster is not None:
         return None
-    name = observed.cluster_name
-    message = f"EtcdCluster {name} does not exist in this namespace. Create it, or restore with spec.newCluster."
+    if deleted := consent.check_same_data(observed):
+        return deleted
+    message = f"EtcdCluster {observed.cluster_name} does not exist in this namespace. {_NEW_CLUSTER_HINT}"
     return Problem(reason=RestoreReason.CLUSTER_NOT_FOUND, message=message)
 
 
@@ -166,16 +163,19 @@ def _plan_rollback(observed: Observation) -> RestoreStep | None:
     if observed.request and observed.request.rollback:
         return _check_rollback_rejected(observed) or ReportProgress()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
-        return SubmitRequest(RestoreRequest(id=observed.id, rollback=True))
+        return SubmitRequest(RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at))
     message = "No data was restored. The restore does not start while spec.rollback is true."
     return Problem(reason=RestoreReason.CANCELED, message=message)
 
 
 def _check_rollback_rejected(observed: Observation) -> RestoreStep | None:
     """Report a rollback that the EtcdCluster rejected. A failure with another reason concerns the restore itself."""
-    if observed.progress is None or observed.progress.reason != ROLLBACK_FAILED:
+    if observed.progress and observed.progress.reason == ROLLBACK_FAILED:
+        message = f"The rollback failed: {sentences(observed.progress.message)}"
+    elif observed.restore.status.completed_at and observed.id + ABANDONED_SUFFIX in observed.history:
+        message = f"The rollback failed: EtcdCluster {observed.cluster_name} was created again with other data."
+    else:
         return None
-    message = f"The rollback failed: {sentences(observed.progress.message)}"
     if observed.snapshot and observed.snapshot.phase == "Completed":
         message += f" To recover the previous data, restore EtcdBackup {observed.snapshot.name}."
     return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
@@ -190,26 +190,21 @@ def _check_source(observed: Observation) -> RestoreStep | None:
 
 
 def _wait_for_resume(observed: Observation) -> RestoreStep | None:
-    """Wait while the cluster is hibernated. It would count as down, and the restore would skip the safety snapshot."""
+    """Wait for the members of a cluster that was hibernated."""
     assert observed.cluster is not None
     if not observed.cluster.status.is_down_for_hibernation:
         return None
-    message = (
-        f"EtcdCluster {observed.cluster_name} is hibernated. The restore starts after it has resumed. "
-        "Delete this EtcdRestore if it should not run then."
-    )
-    return Problem(reason=RestoreReason.CLUSTER_HIBERNATED, message=message, transient=True)
+    message = f"Waiting for EtcdCluster {observed.cluster_name} to resume."
+    return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message, transient=True)
 
 
 def _wait_for_bootstrap(observed: Observation) -> RestoreStep | None:
-    """Wait for bootstrap. Until then, the cluster has no data to preserve and no members to contact."""
+    """Wait for the restore history, which decides whether this restore is skipped or fails."""
     assert observed.cluster is not None
     if observed.cluster.status.bootstrap:
         return None
-    message = f"Waiting for EtcdCluster {observed.cluster_name} to bootstrap."
-    if observed.cluster.spec.bootstrap.from_:
-        message += " If it cannot restore the backup in its spec.bootstrap.from, correct that field."
-    return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message, transient=True)
+    message = f"EtcdCluster {observed.cluster_name} has not bootstrapped. {_NEW_CLUSTER_HINT}"
+    return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message)
 
 
 def _check_version(observed: Observation) -> RestoreStep | None:
@@ -251,7 +246,7 @@ def _record_source(observed: Observation) -> RestoreStep | None:
 
 
 def _ensure_safety_snapshot(observed: Observation) -> RestoreStep | None:
-    """Back up the current data before the restore. Wait while it is unknown whether that is possible."""
+    """Back up the current data before the restore. An outage waives nothing, because the data can return."""
     assert observed.cluster is not None
     if not observed.restore.spec.safety_snapshot:
         return None
@@ -260,7 +255,7 @@ def _ensure_safety_snapshot(observed: Observation) -> RestoreStep | None:
         return _begin_snapshot(observed, observed.cluster)
     if snapshot.phase in ("Pending", "Running"):
         return _wait_for_snapshot(observed, snapshot)
-    if snapshot.phase == "Completed" or _is_down(observed, observed.cluster):
+    if snapshot.phase == "Completed":
         return None
     message = (
         f"Cannot take the safety snapshot. {snapshot.message} "
@@ -293,10 +288,11 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> RestoreStep 
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
         return TakeSnapshot(observed.snapshot_name)
-    if _is_down(observed, cluster):
+    if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
         return None
     message = f"Waiting for EtcdCluster {cluster.metadata.name} to respond before backing it up. {_SKIP_SNAPSHOT_HINT}"
-    return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=True, requeue_after=5.0)
+    transient = not _is_down(observed, cluster)
+    return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=transient, requeue_after=5.0)
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
@@ -313,11 +309,10 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
 def _submit_request(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
     request = request_for(observed.source, request=observed.id, decryption=observed.restore.spec.decryption)
-    request = request.model_copy(update={"for_migration": observed.restore.spec.for_migration})
-    snapshot = observed.snapshot
-    if not observed.restore.spec.safety_snapshot or (snapshot and snapshot.phase == "Completed"):
-        return SubmitRequest(request)
-    return SubmitRequest(request, snapshot_error=snapshot.message if snapshot else "No member responds.")
+    if observed.restore.spec.for_migration:
+        return SubmitRequest(request.model_copy(update={"for_migration": True}))
+    limits = {"expires_at": observed.expires_at, "cluster_id": observed.requested_cluster_id}
+    return SubmitRequest(request.model_copy(update=limits))
 
 
 def _check_name_conflict(observed: Observation) -> RestoreStep | None:
@@ -373,14 +368,17 @@ def _create_cluster(observed: Observation) -> RestoreStep | None:
 
 _IN_PLACE_RULES: tuple[Rule, ...] = (
     _skip_finished_request,
+    consent.check_expiry,
     _check_cluster_exists,
     _check_cluster_blocked,
+    consent.check_same_data,
+    consent.check_cluster_active,
     _wait_for_other_restore,
     _plan_rollback,
     _report_progress,
+    _wait_for_bootstrap,
     _check_source,
     _wait_for_resume,
-    _wait_for_bootstrap,
     _check_version,
     _check_identity,
     _record_source,
@@ -389,8 +387,9 @@ _IN_PLACE_RULES: tuple[Rule, ...] = (
 )
 _NEW_CLUSTER_RULES: tuple[Rule, ...] = (
     _skip_finished_request,
-    _check_name_conflict,
     _check_cluster_deleted,
+    consent.check_expiry,
+    _check_name_conflict,
     _check_cluster_blocked,
     _check_bootstrap_failed,
     _check_superseded,

@@ -7,7 +7,7 @@ moment when the members switch to the restored data. The safety snapshot is a ba
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Literal
 
 from etcd_operator.api.backup import EtcdBackup
@@ -16,9 +16,11 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import CREATED_BY_RESTORE, FINISHED_REQUEST, Manifest
+from etcd_operator.core.kube.timestamps import field_set_at
 from etcd_operator.core.problem import Problem
 
 #: Reasons of a running EtcdBackup that makes no progress. Starting is not one of them: the pod may be saving while its
@@ -90,6 +92,57 @@ class Observation:
         return progress if progress and progress.id == self.id else None
 
     @property
+    def history(self) -> tuple[str, ...]:
+        """The restore history of the EtcdCluster. See `core.backup.restore_history`."""
+        return (self.cluster.status.restore_history if self.cluster else None) or ()
+
+    @property
+    def awaits_submission(self) -> bool:
+        """Whether the user asks for a restore that the EtcdCluster has not received. A migration decides by itself."""
+        spec = self.restore.spec
+        if spec.rollback or spec.for_migration or self.restore.status.completed_at:
+            return False
+        if spec.new_cluster:
+            return not self.has_created_cluster
+        return self.request is None and self.progress is None and self.id not in self.history
+
+    @property
+    def requested_cluster_id(self) -> str | None:
+        """The ID of the data that the EtcdCluster had when this restore was first observed, or None if it had none."""
+        if self.restore.status.phase is not None:
+            return self.restore.status.cluster_id
+        return self.cluster.status.cluster_id if self.cluster and self.restore.spec.cluster_ref else None
+
+    @property
+    def expires_at(self) -> datetime | None:
+        """When the restore or rollback in the spec expires, on the API server's clock. None for a migration."""
+        spec, metadata = self.restore.spec, self.restore.metadata
+        if spec.for_migration:
+            return None
+        timeout = timedelta(seconds=spec.timeout.total_seconds())
+        if not spec.rollback:
+            return (metadata.creation_timestamp or self.at) + timeout
+        requested_at = field_set_at(metadata, "spec", "rollback", now=self.at)
+        return self.restore.status.expires_at or requested_at + timeout
+
+    @property
+    def seconds_until_expiry(self) -> float | None:
+        """How long the restore can still be submitted, or 0 if it has expired. None unless it awaits submission."""
+        if not self.awaits_submission or self.expires_at is None:
+            return None
+        return max((self.expires_at - self.at).total_seconds(), 0)
+
+    @property
+    def is_failure_unrecorded(self) -> bool:
+        """Whether the restore failed before its submission, and the EtcdCluster's history does not show that yet."""
+        spec = self.restore.spec
+        if self.restore.status.phase != "Failed" or spec.new_cluster or spec.for_migration or spec.rollback:
+            return False
+        if self.cluster is None or not self.cluster.status.bootstrap or is_marked_finished(self.restore):
+            return False
+        return self.progress is None and {self.id, self.id + ABANDONED_SUFFIX}.isdisjoint(self.history)
+
+    @property
     def damage(self) -> str:
         """The error message if the restore failed because the stored backup is damaged, otherwise "".
 
@@ -145,8 +198,7 @@ def is_finished(restore: EtcdRestore) -> bool:
     """Return whether the status is final, regardless of later changes to the EtcdCluster."""
     if restore.status.phase not in FINISHED_RESTORE_PHASES:
         return False
-    skipped_rollbacks = (RestoreReason.ALREADY_ROLLED_BACK, RestoreReason.ROLLBACK_SKIPPED)
-    if any(condition.reason in skipped_rollbacks for condition in restore.status.conditions):
+    if any(condition.reason == RestoreReason.ROLLBACK_SKIPPED for condition in restore.status.conditions):
         return True
     generation = restore.metadata.generation
     rollback_rejected = any(

@@ -20,9 +20,9 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
-    RestoreReason.ALREADY_RESTORED: "Skipped",
+    RestoreReason.CLUSTER_INACTIVE: "Failed",
+    RestoreReason.EXPIRED: "Failed",
     RestoreReason.ALREADY_FINISHED: "Skipped",
-    RestoreReason.ALREADY_ROLLED_BACK: "Skipped",
     RestoreReason.ROLLBACK_SKIPPED: "Skipped",
 }
 
@@ -51,6 +51,8 @@ def build_status(observed: Observation, step: RestoreStep) -> EtcdRestoreStatus:
         phase=phase,
         message=message,
         cluster=observed.cluster_name,
+        cluster_id=observed.requested_cluster_id,
+        expires_at=observed.expires_at if _can_expire(observed, phase) else None,
         backup=source.location.stored_name if source else None,
         source=source,
         safety_snapshot=snapshot,
@@ -58,6 +60,13 @@ def build_status(observed: Observation, step: RestoreStep) -> EtcdRestoreStatus:
         completed_at=previous.completed_at or (progress.since if progress and phase == "Completed" else None),
         conditions=_conditions(observed, phase, reason, message, is_blocked=is_blocked),
     )
+
+
+def _can_expire(observed: Observation, phase: str) -> bool:
+    """Whether the status has an expiry. A rollback keeps it until the field is unset, so that it is not renewed."""
+    if observed.restore.spec.rollback:
+        return phase != "Skipped"
+    return not observed.has_created_cluster and phase in ("Pending", "Snapshotting", "Staging", "Stopping")
 
 
 def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
@@ -71,7 +80,8 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
-    return status.model_copy(update={"observed_generation": generation, "message": message, "conditions": refreshed})
+    update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
+    return status.model_copy(update=update)
 
 
 def _conditions(
@@ -79,10 +89,7 @@ def _conditions(
 ) -> tuple[Condition, ...]:
     """Build the conditions. Ready means that the outcome matches the spec, and Degraded that the user needs to act."""
     restore = observed.restore
-    if restore.spec.rollback:
-        is_ready = phase == "RolledBack" or reason == RestoreReason.ALREADY_ROLLED_BACK
-    else:
-        is_ready = phase == "Completed" or reason == RestoreReason.ALREADY_RESTORED
+    is_ready = phase == ("RolledBack" if restore.spec.rollback else "Completed")
     ready = ConditionState("Ready", "True" if is_ready else "False", reason, message)
     restored = ConditionState("Restored", "True" if phase == "Completed" else "False", reason, message)
     degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "No action is required.")

@@ -53,7 +53,7 @@ class RestoreReason(StrEnum):
     # Before the request is submitted.
     CLUSTER_NOT_FOUND = "ClusterNotFound"
     CLUSTER_NOT_READY = "ClusterNotReady"
-    CLUSTER_HIBERNATED = "ClusterHibernated"
+    CLUSTER_INACTIVE = "ClusterInactive"
     CLUSTER_ALREADY_EXISTS = "ClusterAlreadyExists"
     SCHEDULE_NOT_FOUND = "ScheduleNotFound"
     NO_BACKUP_YET = "NoBackupYet"
@@ -76,13 +76,11 @@ class RestoreReason(StrEnum):
     CLUSTER_BLOCKED = "ClusterBlocked"
     CLUSTER_DELETED = "ClusterDeleted"
     BOOTSTRAP_FAILED = "BootstrapFailed"
+    EXPIRED = "Expired"
     SUPERSEDED = "Superseded"
     CANNOT_ROLL_BACK = "CannotRollBack"
-    # The EtcdRestore was recreated after its request had ended. The first reason is for success, the second otherwise.
-    ALREADY_RESTORED = "AlreadyRestored"
+    # The EtcdRestore was recreated after its request had ended. The second reason is for `spec.rollback: true`.
     ALREADY_FINISHED = "AlreadyFinished"
-    # The same two cases with `spec.rollback: true`.
-    ALREADY_ROLLED_BACK = "AlreadyRolledBack"
     ROLLBACK_SKIPPED = "RollbackSkipped"
 
 

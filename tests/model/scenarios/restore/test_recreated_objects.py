@@ -46,7 +46,7 @@ def reconcile_restores(world: World) -> bool:
     """Run the EtcdRestore controller until it waits, and return whether it wrote anything."""
     kube = StoreKube(world.store, lambda: None)
     events = cast(EventRecorder, SimpleNamespace(emit=lambda *_: None))
-    controller = EtcdRestoreController(make_context(kube, events=events))
+    controller = EtcdRestoreController(make_context(kube, events=events, clock=world.operator.context.clock))
     for restore in world.store.all("EtcdRestore"):
         for _ in range(4):
             asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", restore["metadata"]["name"]), changed=True))

@@ -16,11 +16,12 @@ from etcd_operator.clients.kube.errors import Conflict
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key
 from model.profiles import machine_settings
 from support.fakes.api import Api
 from support.fakes.context import make_context
-from support.restores import cluster, manifest
+from support.restores import NOW, cluster, manifest
 
 STORE = {"s3": {"bucket": "etcd"}}
 API_VERSION = "externaletcd.io/v1alpha1"
@@ -81,7 +82,7 @@ class Restores(RuleBasedStateMachine):
         self._restart()
 
     def _restart(self) -> None:
-        self.controller = EtcdRestoreController(make_context(self.api))
+        self.controller = EtcdRestoreController(make_context(self.api, clock=Clock(now=lambda: NOW)))
 
     def _complete(self, name: str) -> None:
         spec = {"clusterRef": {"name": "a"}, "store": STORE}

@@ -58,7 +58,8 @@ class World(Api):
         )
 
     def restart(self) -> None:
-        self.controller = EtcdRestoreController(make_context(self))
+        clock = Clock(now=lambda: datetime.fromisoformat(self.now))
+        self.controller = EtcdRestoreController(make_context(self, clock=clock))
 
     def settle(self, name: str = "back") -> Result:
         """Reconcile until the controller requests no immediate requeue."""
@@ -270,10 +271,8 @@ def test_unrelated_failure_does_not_mark_backup_damaged(world: World, reason: st
 
 def test_failed_safety_snapshot_is_omitted_from_status(world: World) -> None:
     world.settle()
-    failed = {"type": "Available", "status": "False", "reason": "R", "message": "m"}
-    failed["lastTransitionTime"] = "2026-01-01T00:00:00Z"
-    world.change("EtcdCluster", "a", {"status": {"conditions": [failed]}})
     world.change("EtcdBackup", world.snapshot(), {"status": {"phase": "Failed"}})
+    world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
     world.settle()
     assert world.request() is not None
     world.progress("Completed")
@@ -309,7 +308,8 @@ def test_rollback_is_requested_and_completes(world: World) -> None:
     world.settle()
     world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
     world.settle()
-    assert world.request() == {"id": REQUEST_ID, "rollback": True, "forMigration": False}
+    expires_at = "2026-11-21T09:30:00Z"
+    assert world.request() == {"id": REQUEST_ID, "rollback": True, "forMigration": False, "expiresAt": expires_at}
     for state in ("RollingBack", "RolledBack"):
         world.progress(state)
         world.settle()

@@ -50,7 +50,7 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     step = plan_next_step(restore_observation(cluster(), snapshot=GOOD_SNAPSHOT))
     assert isinstance(step, SubmitRequest)
     assert (step.request.id, step.request.location, step.request.revision) == (REQUEST_ID, SOURCE.location, 7)
-    assert step.snapshot_error == ""
+    assert (step.request.expires_at, step.request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
 @pytest.mark.parametrize("for_migration", [False, True])
@@ -58,6 +58,7 @@ def test_request_says_whether_the_restore_is_for_a_migration(for_migration: bool
     step = plan_next_step(restore_observation(cluster(), safetySnapshot=False, forMigration=for_migration))
     assert isinstance(step, SubmitRequest)
     assert step.request.for_migration == for_migration
+    assert (step.request.expires_at is None) == for_migration
 
 
 @pytest.mark.parametrize("state", ["Staging", "Stopping", "Starting", "Completed", "Failed"])
@@ -74,8 +75,8 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
     [
         (restore_observation(None), "ClusterNotFound"),
         (restore_observation(cluster(bootstrapped=False)), "ClusterNotReady"),
-        (restore_observation(cluster(available="False", reason="Hibernated")), "ClusterHibernated"),
-        (restore_observation(cluster(available="False", reason="Resuming")), "ClusterHibernated"),
+        (restore_observation(cluster(available="False", reason="Hibernated")), "ClusterNotReady"),
+        (restore_observation(cluster(available="False", reason="Resuming")), "ClusterNotReady"),
         (restore_observation(cluster(), source=BACKUP_RUNNING), "BackupInProgress"),
         (restore_observation(cluster(), blocking_restore="EtcdRestore other"), "WaitingForOtherRestore"),
         (restore_observation(cluster(version="3.6.16")), "IncompatibleVersion"),
@@ -98,10 +99,12 @@ def test_blocking_problem_is_reported_in_condition(observed: Observation, expect
     assert result.conditions[0].reason == expected
 
 
-def test_safety_snapshot_is_skipped_if_no_member_responds() -> None:
-    step = plan_next_step(restore_observation(cluster(available="False")))
-    assert isinstance(step, SubmitRequest)
-    assert step.snapshot_error == "No member responds."
+@pytest.mark.parametrize("other_reason", [None, "Unschedulable", "DataCorrupt"])
+def test_safety_snapshot_is_not_skipped_while_a_member_may_have_data(other_reason: str | None) -> None:
+    members: list[dict[str, Any]] = [{"name": "a-0", "reason": "DataMissing"}, {"name": "a-1", "reason": other_reason}]
+    observed = restore_observation(cluster(available="False", members=members))
+    degraded = build_status(observed, plan_next_step(observed)).conditions[1]
+    assert (degraded.status, degraded.reason) == ("True", "AvailabilityUnknown")
 
 
 @pytest.mark.parametrize("cause", ["NoSpaceAlarm", "Fenced"])
@@ -114,21 +117,17 @@ def test_read_only_cluster_does_not_skip_safety_snapshot(cause: str) -> None:
     )
 
 
-def test_safety_snapshot_without_quorum_is_best_effort() -> None:
+def test_safety_snapshot_is_required_without_quorum() -> None:
     survivor = {"name": "a-1", "version": "3.7.3"}
     down = cluster(available="False", members=[survivor])
     assert isinstance(plan_next_step(restore_observation(down)), TakeSnapshot)
-    step = plan_next_step(
-        restore_observation(down, snapshot=SafetySnapshot(name="s", phase="Failed", message="no such bucket"))
-    )
-    assert isinstance(step, SubmitRequest)
-    assert step.snapshot_error == "no such bucket"
+    failed = SafetySnapshot(name="s", phase="Failed", message="no such bucket")
+    assert reason(restore_observation(down, snapshot=failed)) == "SnapshotFailed"
 
 
 def test_disabled_safety_snapshot_is_skipped() -> None:
     step = plan_next_step(restore_observation(cluster(available="Unknown"), safetySnapshot=False))
     assert isinstance(step, SubmitRequest)
-    assert step.snapshot_error == ""
 
 
 def test_safety_snapshot_name_depends_on_cluster_id() -> None:
@@ -142,7 +141,8 @@ def test_safety_snapshot_name_depends_on_cluster_id() -> None:
 @pytest.mark.parametrize("state", ["", "Staging", "Stopping", "Starting", "Completed", "Failed"])
 def test_rollback_is_requested_in_any_state(state: str) -> None:
     observed = restore_observation(cluster(state=state, request=RESTORE_REQUEST), rollback=True)
-    assert plan_next_step(observed) == SubmitRequest(RestoreRequest(id=REQUEST_ID, rollback=True))
+    request = RestoreRequest(id=REQUEST_ID, rollback=True, expires_at=NOW + timedelta(minutes=30))
+    assert plan_next_step(observed) == SubmitRequest(request)
     stale = {"phase": "Failed", "conditions": [CONDITION]}
     assert (
         plan_next_step(
@@ -367,27 +367,18 @@ def test_ready_requires_the_requested_outcome(phase: str, rollback: bool) -> Non
     assert (ready.type, ready.status, ready.observed_generation) == ("Ready", str(expected), 1)
 
 
+@pytest.mark.parametrize("rollback", [False, True])
 @pytest.mark.parametrize(
-    ("suffixes", "cluster_phase", "rollback", "ready"),
-    [
-        ([""], "", False, "False"),
-        ([""], "Completed", False, "True"),
-        ([""], "Failed", False, "False"),
-        ([""], "", True, "False"),
-        (["", "/rollback"], "", False, "False"),
-        (["", "/rollback"], "", True, "True"),
-        (["/abandoned"], "", False, "False"),
-    ],
+    ("suffixes", "cluster_phase"),
+    [([""], ""), ([""], "Completed"), ([""], "Failed"), (["", "/rollback"], "RolledBack"), (["/abandoned"], "")],
 )
-def test_skipped_restore_is_ready_if_history_matches_spec(
-    suffixes: list[str], cluster_phase: str, rollback: bool, ready: str
-) -> None:
+def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], cluster_phase: str, rollback: bool) -> None:
     history = [REQUEST_ID + suffix for suffix in suffixes]
     target = changed(cluster(state=cluster_phase), status={"restoreHistory": history})
     observed = restore_observation(target, status={}, rollback=rollback)
     result = build_status(observed, plan_next_step(observed))
     conditions = {condition.type: condition.status for condition in result.conditions}
-    assert (result.phase, conditions) == ("Skipped", {"Restored": "False", "Degraded": "False", "Ready": ready})
+    assert (result.phase, conditions) == ("Skipped", {"Restored": "False", "Degraded": "False", "Ready": "False"})
     assert is_finished(observed.restore.model_copy(update={"status": result}))
 
 
@@ -398,13 +389,6 @@ def test_rollback_failure_after_cutover_is_not_reported_as_restored() -> None:
     result = build_status(observed, plan_next_step(observed))
     assert (result.phase, result.conditions[0].status) == ("Failed", "False")
     assert is_finished(observed.restore.model_copy(update={"status": result}))
-
-
-def test_success_of_later_restore_does_not_make_recreated_restore_ready() -> None:
-    target = changed(cluster(state="Completed", of="later"), status={"restoreHistory": [REQUEST_ID, "later"]})
-    observed = restore_observation(target, status={})
-    ready = build_status(observed, plan_next_step(observed)).conditions[2]
-    assert (ready.status, ready.reason) == ("False", "AlreadyFinished")
 
 
 def test_rejected_rollback_write_keeps_finished_phase() -> None:

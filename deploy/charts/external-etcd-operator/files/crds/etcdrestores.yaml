@@ -424,7 +424,7 @@ spec:
                           maxLength: 253
                 safetySnapshot:
                   description: |-
-                    Whether to back up the current data to the same store first, if etcd still responds. If that snapshot cannot be taken, change this field to false to continue. It does not apply to newCluster, which has no current data.
+                    Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field to false to continue. It does not apply to newCluster, or to a cluster in which every member has lost its data.
 
                     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If none of these exist, it is not encrypted.
                   type: boolean
@@ -433,6 +433,20 @@ spec:
                   description: Set to true to return to the data that the cluster had before this restore.
                   type: boolean
                   default: false
+                timeout:
+                  description: |-
+                    How long the request is valid, from the creation of this object or from setting rollback. Immutable.
+
+                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply with forMigration.
+                  type: string
+                  maxLength: 32
+                  x-kubernetes-validations:
+                    - message: must be a duration between 30s and 24h, such as 1h
+                      rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') &&
+                        duration(self) <= duration('24h')
+                    - message: 'is immutable: delete this EtcdRestore and create another'
+                      rule: self == oldSelf
+                  default: 30m
                 forMigration:
                   description: |-
                     Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
@@ -475,7 +489,7 @@ spec:
                   description: |-
                     Phase of the restore.
 
-                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. The restore starts if you unset it.
+                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. It starts if you unset that field within spec.timeout.
                   type: string
                   enum:
                     - Pending
@@ -497,6 +511,17 @@ spec:
                   description: Name of the EtcdCluster.
                   type: string
                   maxLength: 512
+                clusterID:
+                  description: etcd cluster ID that the EtcdCluster had when the restore was requested. The restore
+                    replaces no other data.
+                  type: string
+                  maxLength: 512
+                expiresAt:
+                  description: Time when the restore or rollback fails, unless the members have switched to its
+                    data. See spec.timeout.
+                  type: string
+                  format: date-time
+                  maxLength: 64
                 backup:
                   description: Name of the backup.
                   type: string
@@ -785,7 +810,7 @@ spec:
                   description: |-
                     Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
-                    Ready: the restore has completed or, if spec.rollback is true, has been rolled back. A Skipped restore is Ready only if the restore history of the EtcdCluster records that outcome.
+                    Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False if Skipped.
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -1,7 +1,8 @@
 """Recovers a permanently lost quorum from one member's data, at the user's request.
 
 The user names that member, the source, in spec.recovery.forceFrom. The field counts only if it was set after the status
-reported the loss. Each of the five states is recorded on the ConfigMap and the StatefulSet before its work begins:
+reported the loss, and it expires if the recovery does not start soon. Each of the five states is recorded on the
+ConfigMap and the StatefulSet before its work begins:
 
 - Stopping: The StatefulSet scales to zero. No data changes until all old pods are gone from the API server, because old
   voters could still form a quorum under the same cluster ID. If several members survived, their logs are then
@@ -35,6 +36,7 @@ from etcd_operator.controllers.cluster.plan.recovery.preconditions import (
     report_of,
     survivors,
     unresolved_quorum_loss,
+    with_current_request,
 )
 from etcd_operator.controllers.cluster.plan.recovery.source_selection import compare_logs, is_comparing, reads_log
 from etcd_operator.controllers.cluster.plan.storage.retention import retain_previous_directory
@@ -78,10 +80,16 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         return None if _matches_request(state, recovery) else _source_change_problem(state, recovery, source)
     if state.membership.quorum is Quorum.HEALTHY:
         return None
+    loss = with_current_request(state, loss)
     if source == loss.ignored_force_from:
         return (
-            f"The setting {FORCE_FROM_FIELD}: {source} is ignored because it predates this quorum loss. If this "
-            "loss is permanent, remove the field and set it again."
+            f"The setting {FORCE_FROM_FIELD}: {source} is ignored because it predates this quorum loss or has expired. "
+            "If this loss is permanent, remove the field and set it again."
+        )
+    if loss.ignored_accept_data_loss:
+        return (
+            f"The setting {ACCEPT_DATA_LOSS_FIELD} predates this quorum loss or has expired. Remove the field, and set "
+            "it again only if you accept the loss of data now."
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."

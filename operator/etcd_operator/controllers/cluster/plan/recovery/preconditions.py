@@ -10,7 +10,7 @@ compares their logs after they stop, and `force_new_cluster` runs the recovery.
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.api.cluster.recovery import QuorumLost
+from etcd_operator.api.cluster.recovery import QuorumLost, RecoverySpec
 from etcd_operator.controllers.cluster.plan.membership.data_loss import (
     bootstrap_guard_error,
     deleted_claim,
@@ -20,7 +20,7 @@ from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.etcd.model import MemberReport
-from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.timestamps import field_set_at, timestamp
 from etcd_operator.core.problem import sentences
 
 FORCE_FROM_FIELD, ACCEPT_DATA_LOSS_FIELD = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
@@ -30,6 +30,8 @@ NO_AGENT_IMAGE_MESSAGE = (
 )
 #: How long the source member may take to start after a recovery before the status reports a new quorum loss.
 SOURCE_START_TIMEOUT = timedelta(seconds=60)
+#: How long a request can wait for its recovery to start. Later, the user may no longer want to give up the other data.
+REQUEST_TIMEOUT = timedelta(minutes=10)
 
 
 def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
@@ -71,11 +73,11 @@ def is_recovery_canceled(state: ClusterState) -> bool:
 def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
     """Return the value of status.quorumLost. `lost` is whether this reconcile reports the quorum as lost.
 
-    The value stays until a quorum responds or the cluster hibernates. A forceFrom that predates the loss is recorded as
+    The value stays until a quorum responds or the cluster hibernates. A request that predates the loss is recorded as
     ignored.
     """
     reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
-    requested_member = state.observed.cluster.spec.recovery.force_from
+    request = state.observed.cluster.spec.recovery
     if not state.desired.bootstrapped or is_recovery_canceled(state):
         return None
     if is_recovering_quorum(state) and recovery is not None:
@@ -83,12 +85,40 @@ def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
     if state.membership.quorum is Quorum.HEALTHY or state.desired.hibernation is not None:
         return None
     if reported_loss is not None and not _is_resolved(state, reported_loss):
-        ignored = reported_loss.ignored_force_from if reported_loss.ignored_force_from == requested_member else None
-        return reported_loss.model_copy(update={"ignored_force_from": ignored})
+        return with_current_request(state, reported_loss)
     if not lost:
         return None
     down = tuple(member.name for member in state.membership.voters if member.down and member.report is None)
-    return QuorumLost(since=state.observed.at, members=down, ignored_force_from=requested_member)
+    return _ignore_request(QuorumLost(since=state.observed.at, members=down), request)
+
+
+def with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
+    """Update what the loss records about spec.recovery. A field is no longer ignored once the user has changed it."""
+    cluster = state.observed.cluster
+    now = state.observed.at
+    request = cluster.spec.recovery
+    ignored_member = loss.ignored_force_from if loss.ignored_force_from == request.force_from else None
+    expires_at = None
+    if request.force_from and not ignored_member:
+        expires_at = field_set_at(cluster.metadata, "spec", "recovery", "forceFrom", now=now) + REQUEST_TIMEOUT
+        expires_at = min(expires_at, loss.request_expires_at or expires_at)
+        if now >= expires_at:
+            return _ignore_request(loss, request)
+    update = {
+        "ignored_force_from": ignored_member,
+        "ignored_accept_data_loss": loss.ignored_accept_data_loss if request.accept_data_loss else None,
+        "request_expires_at": expires_at,
+    }
+    return loss.model_copy(update=update)
+
+
+def _ignore_request(loss: QuorumLost, request: RecoverySpec) -> QuorumLost:
+    return QuorumLost(
+        since=loss.since,
+        members=loss.members,
+        ignored_force_from=request.force_from,
+        ignored_accept_data_loss=request.accept_data_loss or None,
+    )
 
 
 def quorum_loss_advice(state: ClusterState) -> str | None:

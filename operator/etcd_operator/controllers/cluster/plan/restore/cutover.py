@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.plan.common.shutdown import (
 from etcd_operator.controllers.cluster.plan.common.steps import CheckApply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.restore.request import (
     bootstrap_history_entry,
+    consent_problem,
     describe_cutover_blocker,
     fence_problem,
     hash_restore_request,
@@ -59,9 +60,10 @@ def cut_over_to_restored_data(state: ClusterState) -> Plan | None:
     return None
 
 
-def fail_on_fence_problem(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan | None:
-    """End a restore or rollback before its switch, if a fence that was raised or lifted meanwhile forbids it."""
-    problem = fence_problem(state, request)
+def fail_if_forbidden(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan | None:
+    """End a restore or rollback before its switch, if its consent has ended or a fence now forbids it."""
+    ended = consent_problem(state, request)
+    problem = ended.message if ended else fence_problem(state, request)
     if problem is None:
         return None
     failed = replace(restore, phase="Failed", since=timestamp(state.observed.at), problem=problem)
@@ -74,7 +76,7 @@ def _stop_members(state: ClusterState, restore: Restore) -> Plan:
     desired, request = state.desired, pending_restore_request(state)
     if request is None or hash_restore_request(request) != restore.request_hash:
         return record_restore(desired, None, "The restore is canceled. The members restart with their current data.")
-    if failure := fail_on_fence_problem(state, restore, request):
+    if failure := fail_if_forbidden(state, restore, request):
         return failure
     claims = [state.observed.claim_of(member) for member in restore.members]
     claim_uids = tuple(claim.uid for claim in claims if claim is not None and not claim.is_terminating)

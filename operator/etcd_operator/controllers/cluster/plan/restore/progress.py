@@ -11,12 +11,12 @@ from etcd_operator.controllers.cluster.plan.common.shutdown import describe_pend
 from etcd_operator.controllers.cluster.plan.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.plan.restore.request import (
     ABANDONED_MESSAGE,
+    consent_problem,
     describe_cutover_blocker,
     describe_missing_backup,
     describe_unconfirmed_fence,
     describe_unrelated_backup,
     hash_restore_request,
-    is_abandoned,
     is_bootstrap_backup_skipped,
     is_refused_as_abandoned,
     pending_restore_request,
@@ -118,10 +118,14 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
             message = "This request was completed earlier and is not repeated."
             phase: RestorePhase = "RolledBack" if request.rollback else "Completed"
             return _build_progress(state, request.id, phase, message)
-        if is_abandoned(state, request):
-            failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
-            return failed.model_copy(update={"reason": RESTORE_ABANDONED})
-        return _build_progress(state, request.id, "RolledBack", f"Nothing was restored. {_UNCHANGED_MESSAGE}")
+        if request.rollback:
+            return _build_progress(state, request.id, "RolledBack", f"Nothing was restored. {_UNCHANGED_MESSAGE}")
+    if ended := consent_problem(state, request):
+        failed = _build_progress(state, request.id, "Failed", sentences(ended.message, _UNCHANGED_MESSAGE))
+        return failed.model_copy(update={"reason": ROLLBACK_FAILED if request.rollback else ended.reason})
+    if pending_restore_request(state) is None:
+        failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
+        return failed.model_copy(update={"reason": RESTORE_ABANDONED})
     if cause := restore_refusal_message(state):
         effect = _UNCHANGED_MESSAGE if desired.bootstrapped else "The cluster is not created until this is corrected."
         if desired.restore and desired.restore.error_code == ErrorCode.BACKUP_DAMAGED and not request.rollback:

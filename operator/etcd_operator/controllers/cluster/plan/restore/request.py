@@ -26,6 +26,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
+from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
 from etcd_operator.core.etcd.fence import MAX_FENCES
@@ -34,7 +35,7 @@ from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, Pod
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import Problem, sentences
 
 #: Bounds on the delay before staging is retried. The delay is half of the time spent so far.
 MIN_STAGING_RETRY_DELAY, MAX_STAGING_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=5)
@@ -187,8 +188,24 @@ def is_refused_as_abandoned(state: ClusterState, request: RestoreRequest) -> boo
     return is_abandoned(state, request) and _find_refusal_cause(state, request) is None
 
 
+def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | None:
+    """Return why the user's consent no longer covers the request. It must hold until the members switch."""
+    cluster_id = state.desired.cluster_id
+    if request.expires_at and state.observed.at >= request.expires_at:
+        message = "The request has expired."
+        if request.rollback:
+            message += " To request it again, set spec.rollback to false, wait for the status, and set it to true."
+        return Problem(reason=RestoreReason.EXPIRED, message=message)
+    if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
+        message = "The cluster was created, restored or recovered after the request."
+        return Problem(reason=RestoreReason.SUPERSEDED, message=message)
+    return None
+
+
 def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | None:
     desired = state.desired
+    if problem := consent_problem(state, request):
+        return problem.message
     if desired.in_memory:
         return (
             "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with "

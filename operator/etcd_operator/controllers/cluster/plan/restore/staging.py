@@ -31,7 +31,7 @@ from etcd_operator.controllers.cluster.plan.common.revisions import bump_for, hi
 from etcd_operator.controllers.cluster.plan.common.shutdown import record_restore
 from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import desired_member_names
-from etcd_operator.controllers.cluster.plan.restore.cutover import fail_on_fence_problem, verify_restored_data
+from etcd_operator.controllers.cluster.plan.restore.cutover import fail_if_forbidden, verify_restored_data
 from etcd_operator.controllers.cluster.plan.restore.relay import (
     backup_access,
     clean_up_relay,
@@ -138,7 +138,7 @@ def _plan_staging(state: ClusterState) -> Plan | None:
         return _begin(state, request)
     if restore.phase == "Failed":
         return _retry_bootstrap_restore(state, restore) if desired.awaits_backup else None
-    if failure := fail_on_fence_problem(state, restore, request):
+    if failure := fail_if_forbidden(state, restore, request):
         return failure
     if any(member not in _stageable_members(state, request) for member in restore.members):
         return _begin(state, request)

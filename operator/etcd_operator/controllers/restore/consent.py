@@ -1,0 +1,72 @@
+"""Ends an EtcdRestore that has not submitted its request and may no longer do so.
+
+A restore discards writes, so it runs only soon after the user asked for it, and only on the data that the cluster had
+at that time. The request carries both limits. After it is submitted, the EtcdCluster controller enforces them.
+"""
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.restore.state import Observation
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.problem import Problem, sentences
+
+_RETRY_HINT = "To restore, create an EtcdRestore with a different name."
+
+
+def check_expiry(observed: Observation) -> Problem | None:
+    """End a restore that was not submitted in time, or that the EtcdCluster did not switch to in time."""
+    if not _is_refused(observed, RestoreReason.EXPIRED) and observed.seconds_until_expiry != 0:
+        return None
+    previous = observed.restore.status.message
+    message = sentences(
+        f"The restore expired after {observed.restore.spec.timeout} (spec.timeout) and changed no data.",
+        _RETRY_HINT,
+        f"Its last status was: {previous}" if previous else None,
+    )
+    return Problem(reason=RestoreReason.EXPIRED, message=message)
+
+
+def check_same_data(observed: Observation) -> Problem | None:
+    """End a restore whose cluster was deleted, or got its current data after the user asked for the restore."""
+    cluster, name = observed.cluster, observed.cluster_name
+    if cluster is None:
+        if not observed.awaits_submission or observed.restore.status.cluster_id is None:
+            return None
+        message = f"EtcdCluster {name} was deleted before the restore completed. {_RETRY_HINT}"
+        return Problem(reason=RestoreReason.CLUSTER_DELETED, message=message)
+    is_refused = _is_refused(observed, RestoreReason.SUPERSEDED)
+    if not is_refused and not (observed.awaits_submission and _has_other_data(observed, cluster)):
+        return None
+    message = (
+        f"The restore changed no data, because EtcdCluster {name} was created, restored or recovered after this "
+        f"restore was requested. {_RETRY_HINT}"
+    )
+    return Problem(reason=RestoreReason.SUPERSEDED, message=message)
+
+
+def _is_refused(observed: Observation, reason: RestoreReason) -> bool:
+    """Whether the EtcdCluster has refused the submitted restore for this reason."""
+    return not observed.restore.spec.rollback and observed.progress is not None and observed.progress.reason == reason
+
+
+def _has_other_data(observed: Observation, cluster: EtcdCluster) -> bool:
+    if not cluster.status.bootstrap:
+        return False  # The restore history is not known yet. It may show that this restore must be skipped.
+    created_at, requested_at = cluster.metadata.creation_timestamp, observed.restore.metadata.creation_timestamp
+    if created_at and requested_at and created_at > requested_at:
+        return True
+    return cluster.status.cluster_id != observed.requested_cluster_id
+
+
+def check_cluster_active(observed: Observation) -> Problem | None:
+    """End a restore of a paused or hibernated cluster. Whoever resumes the cluster does not expect to lose its data."""
+    cluster = observed.cluster
+    if cluster is None or not cluster.status.bootstrap or not observed.awaits_submission:
+        return None
+    is_hibernated = cluster.spec.hibernation != "Disabled" and cluster.status.is_down_for_hibernation
+    if not is_hibernated and not cluster.spec.paused:
+        return None
+    message = (
+        f"The restore changed no data, because EtcdCluster {observed.cluster_name} is "
+        f"{'hibernated' if is_hibernated else 'paused'}. Resume it, then create an EtcdRestore with a different name."
+    )
+    return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)

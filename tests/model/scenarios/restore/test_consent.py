@@ -1,0 +1,350 @@
+"""A request that discards data expires, and applies only to the data that the cluster had when it was made."""
+
+from collections.abc import Callable, Iterator
+from datetime import timedelta
+
+import pytest
+
+from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.runtime.controller import Key
+from model.scenarios.builders import condition, run_until
+from model.scenarios.builders_restore import cluster_with_backup, spec
+from model.scenarios.restore import test_quorum_recovery as recovery
+from model.scenarios.restore.test_recreated_objects import delete_all_but_volumes, restore_manifest
+from model.simulator.world import World
+from support.manifests import annotations
+
+DAY_SECONDS = 86400
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    world = cluster_with_backup(members=1)
+    yield world
+    world.close()
+
+
+def reconcile_restores(world: World) -> None:
+    for restore in world.store.all("EtcdRestore"):
+        for _ in range(3):
+            world.operator.run(key=Key("EtcdRestore", "ns", restore["metadata"]["name"]))
+
+
+def run(world: World, rounds: int = 30, *, seconds: float = 1.0, until: Callable[[], bool] = lambda: False) -> None:
+    """Run both controllers. The cluster's goes first, so that it cannot rely on the withdrawal of a request."""
+    for _ in range(rounds):
+        if until():
+            return
+        world.reconcile()
+        reconcile_restores(world)
+        world.tick(seconds)
+
+
+def status(world: World, name: str = "one") -> Manifest:
+    return dict((world.store.get("EtcdRestore", name) or {}).get("status") or {})
+
+
+def reason(world: World, name: str = "one") -> str:
+    return str(status(world, name)["conditions"][0]["reason"])
+
+
+def assert_never_runs(world: World, expected_reason: str) -> None:
+    cluster_id, writes = world.cluster_id, set(world.acknowledged)
+    run(world)
+    assert world.cluster_id == cluster_id
+    assert writes <= world.acknowledged
+    assert (status(world)["phase"], reason(world)) == ("Failed", expected_reason)
+    assert RESTORE_ANNOTATION not in annotations(world.cluster)
+    assert world.write()
+
+
+def have_outage(world: World) -> None:
+    world.kubernetes.nodes.unschedulable.add("a-0")
+    world.delete("Pod", "a-0")
+    run(world, 10, seconds=10)
+    assert condition(world, "Available")["status"] == "False"
+
+
+def set_field_time(world: World, kind: str, name: str, spec_fields: Manifest) -> None:
+    """Record, as the API server does, that a client has just set these fields."""
+    entry = {"manager": "kubectl", "time": timestamp(world.now), "fieldsV1": {"f:spec": spec_fields}}
+    world.edit(kind, name, {"metadata": {"managedFields": [entry]}})
+
+
+# --- The safety snapshot
+
+
+def test_outage_does_not_waive_a_failed_safety_snapshot(world: World) -> None:
+    cluster_id = world.cluster_id
+    world.store.create(restore_manifest("one", safetySnapshot=True))
+    run(world, 2)
+    world.set_backup_status(status(world)["safetySnapshot"], phase="Failed", message="The store is read-only.")
+    have_outage(world)
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world)
+    assert (world.cluster_id, reason(world)) == (cluster_id, "SnapshotFailed")
+
+
+def test_restore_requested_during_an_outage_waits_for_its_safety_snapshot(world: World) -> None:
+    cluster_id = world.cluster_id
+    have_outage(world)
+    world.store.create(restore_manifest("one", safetySnapshot=True))
+    run(world, 3)
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world)
+    assert (world.cluster_id, reason(world)) == (cluster_id, "Snapshotting")
+
+
+def test_cluster_without_any_data_is_restored_without_a_safety_snapshot(world: World) -> None:
+    world.wipe("a-0")
+    run(world, 10, seconds=10)
+    world.store.create(restore_manifest("one", safetySnapshot=True))
+    run(world)
+    assert status(world)["phase"] == "Completed"
+
+
+# --- Expiry
+
+
+@pytest.mark.parametrize("outcome", ["Failed", "Running"])
+def test_restore_expires_while_it_waits_for_its_safety_snapshot(world: World, outcome: str) -> None:
+    world.store.create(restore_manifest("one", safetySnapshot=True))
+    run(world, 2)
+    snapshot = status(world)["safetySnapshot"]
+    world.set_backup_status(snapshot, phase=outcome)
+    world.tick(DAY_SECONDS)
+    world.set_backup_status(snapshot, phase="Completed")
+    assert_never_runs(world, "Expired")
+
+
+def test_restore_expires_while_its_backup_is_missing(world: World) -> None:
+    world.store.create(restore_manifest("one", **{"from": {"backupRef": {"name": "old"}}}))
+    run(world, 2)
+    reconcile_restores(world)
+    assert 0 < (world.operator.result.requeue_after or 0) <= 1801
+    world.tick(DAY_SECONDS)
+    world.set_backup_status("old", phase="Completed")
+    assert_never_runs(world, "Expired")
+    assert "EtcdBackup old does not exist" in status(world)["message"]
+
+
+def test_restore_expires_while_the_store_is_unreachable(world: World) -> None:
+    world.kubernetes.backups.unreachable = True
+    world.store.create(restore_manifest("one"))
+    run(world, 10, seconds=200)
+    world.kubernetes.backups.unreachable = False
+    assert_never_runs(world, "Expired")
+
+
+@pytest.mark.parametrize(("phase", "clock_offset_days"), [(None, -2), ("Staging", -2), ("Stopping", 0)])
+def test_restore_expires_while_the_operator_is_down(world: World, phase: str | None, clock_offset_days: int) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == phase)
+    world.operator.restart()
+    world.tick(DAY_SECONDS)
+    world.operator.clock_offset = timedelta(days=clock_offset_days)
+    assert_never_runs(world, "Expired")
+
+
+def test_operator_clock_that_is_ahead_does_not_expire_a_restore(world: World) -> None:
+    world.operator.clock_offset = timedelta(hours=2)
+    world.store.create(restore_manifest("one"))
+    run(world)
+    assert status(world)["phase"] == "Completed"
+
+
+def test_restore_that_switched_in_time_completes_later(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Starting")
+    world.tick(DAY_SECONDS)
+    run(world)
+    assert status(world)["phase"] == "Completed"
+
+
+def test_restore_expires_in_a_cluster_that_was_paused_during_staging(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Staging")
+    world.reconcile()
+    world.apply(spec(members=1, paused=True))
+    run(world, 4, seconds=DAY_SECONDS)
+    assert status(world)["phase"] == "Failed"
+    world.apply(spec(members=1))
+    assert_never_runs(world, "Expired")
+
+
+def test_canceled_restore_does_not_start_after_it_expired(world: World) -> None:
+    world.store.create(restore_manifest("one", rollback=True))
+    run(world, 2, seconds=DAY_SECONDS)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    assert_never_runs(world, "Expired")
+
+
+def test_expired_restore_is_skipped_when_its_manifest_is_applied_again(world: World) -> None:
+    cluster_id = world.cluster_id
+    world.store.create(restore_manifest("one"))
+    world.tick(DAY_SECONDS)
+    run(world)
+    delete_all_but_volumes(world)
+    world.apply(spec(members=1))
+    world.settle()
+    world.store.create(restore_manifest("one"))
+    run(world)
+    assert (world.cluster_id, status(world)["phase"]) == (cluster_id, "Skipped")
+
+
+# --- The cluster that the user meant
+
+
+@pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": "Enabled"}])
+def test_resuming_a_cluster_does_not_start_a_restore(world: World, stopped: Manifest) -> None:
+    world.apply(spec(members=1, **stopped))
+    run(world, 10)
+    world.store.create(restore_manifest("one"))
+    run(world, 3)
+    world.apply(spec(members=1))
+    assert_never_runs(world, "ClusterInactive")
+
+
+@pytest.mark.parametrize("phase", [None, "Staging"])
+def test_restore_does_not_follow_a_recreated_cluster(world: World, phase: str | None) -> None:
+    world.kubernetes.backups.unreachable = True
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == phase)
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    world.kubernetes.backups.unreachable = False
+    world.apply(spec(members=1))
+    world.settle()
+    assert_never_runs(world, "Superseded")
+
+
+def test_restore_does_not_run_on_a_cluster_that_was_applied_with_it(world: World) -> None:
+    """Git applies both after all volumes were lost, and the cluster starts from a newer backup."""
+    world.back_up("new")
+    world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
+    world.settle()
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    source = {"location": {"store": {"s3": {"bucket": "b"}}, "name": "new"}}
+    world.apply(spec(members=1, bootstrap={"from": source}))
+    world.store.create(restore_manifest("one"))
+    reconcile_restores(world)
+    world.settle()
+    assert_never_runs(world, "Superseded")
+
+
+def test_restore_does_not_overwrite_the_result_of_another_restore(world: World) -> None:
+    world.store.create(restore_manifest("first"))
+    run(world, 1)
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world, "first")["phase"] == "Completed")
+    assert_never_runs(world, "Superseded")
+
+
+def test_restore_does_not_overwrite_the_result_of_a_quorum_recovery() -> None:
+    world = cluster_with_backup()
+    recovery.lose_volumes(world)
+    run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
+    world.kubernetes.backups.unreachable = True
+    world.store.create(restore_manifest("one"))
+    run(world, 5)
+    recovery.request_recovery(world)
+    run_until(world, lambda: "Completed" in world.recovery())
+    world.kubernetes.backups.unreachable = False
+    assert_never_runs(world, "Superseded")
+    world.close()
+
+
+# --- Rollback
+
+
+@pytest.mark.parametrize("obstacle", ["paused", "operator down"])
+def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Completed")
+    run(world, 2, seconds=3600)
+    cluster_id = world.cluster_id
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    if obstacle == "paused":
+        world.apply(spec(members=1, paused=True))
+        run(world, 3)
+    else:
+        set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    world.tick(DAY_SECONDS)
+    world.apply(spec(members=1))
+    run(world, 20)
+    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
+    run(world, 20)
+    assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "CannotRollBack")
+
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    run(world, 1)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    run(world)
+    assert status(world)["phase"] == "RolledBack"
+
+
+def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
+    run(world)
+    world.delete("EtcdCluster", "a")
+    world.settle()
+    world.apply(spec(members=1))
+    world.settle()
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    run(world, 5)
+    assert (status(world)["phase"], reason(world)) == ("Completed", "CannotRollBack")
+
+
+# --- Quorum recovery
+
+
+def test_rejected_recovery_does_not_start_when_the_obstacle_disappears_later() -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    world.apply(recovery.spec(forceFrom="a-2"))
+    run(world, 3)
+    assert "may have newer data" in condition(world, "Progressing")["message"]
+    world.tick(DAY_SECONDS)
+    recovery.lose_volumes(world)
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world, 20)
+    assert not world.recovery()
+    world.apply(recovery.spec())
+    run(world, 1)
+    world.apply(recovery.spec(forceFrom="a-2"))
+    run_until(world, lambda: bool(world.recovery()))
+    world.close()
+
+
+def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage() -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    recovery.request_recovery(world)
+    set_field_time(world, "EtcdCluster", "a", {"f:recovery": {"f:forceFrom": {}}})
+    world.kubernetes.nodes.unschedulable.clear()
+    for _ in range(10):
+        world.tick(3600)
+    assert world.write()
+    recovery.lose_nodes(world)
+    world.tick()
+    world.operator.restart()
+    run(world, 20)
+    assert not world.recovery()
+    world.close()
+
+
+def test_consent_to_data_loss_from_before_the_outage_does_not_count() -> None:
+    world = cluster_with_backup(recovery={"acceptDataLoss": True})
+    recovery.lose_nodes(world)
+    run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
+    recovery.request_recovery(world)
+    run(world, 10)
+    assert not world.recovery()
+    world.apply(recovery.spec())
+    run(world, 1)
+    recovery.request_recovery(world)
+    run_until(world, lambda: bool(world.recovery()))
+    world.close()
