@@ -2,14 +2,17 @@
 
 import json
 from collections.abc import Iterator
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
 import pytest
 
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Invalid
+from etcd_operator.core.kube.timestamps import field_set_at
 from integration.kubectl import Kubectl, assert_rejected
 from support.encryption import IDENTITY, KEY_FILE, OTHER_RECIPIENT, RECIPIENT
 
@@ -165,6 +168,17 @@ def test_rollback_and_safety_snapshot_are_mutable(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "-f", "-", stdin=restore())
     changes = {"spec": {"rollback": True, "safetySnapshot": False}}
     kubectl.ok("patch", "etcdrestore", "a", "--type=merge", "--patch", json.dumps(changes))
+
+
+def test_managed_fields_date_a_rollback_request(kubectl: Kubectl) -> None:
+    kubectl.ok("apply", "--server-side", "-f", "-", stdin=restore())
+    patch = ("--type=merge", "--patch", json.dumps({"spec": {"rollback": True}}))
+    output = kubectl.ok("patch", "etcdrestore", "a", *patch, "-o", "json", "--show-managed-fields")
+    metadata = EtcdRestore.model_validate_json(output).metadata
+    assert metadata.creation_timestamp
+    tomorrow = metadata.creation_timestamp + timedelta(days=1)
+    assert metadata.creation_timestamp <= field_set_at(metadata, "spec", "rollback", now=tomorrow) < tomorrow
+    assert field_set_at(metadata, "spec", "decryption", now=tomorrow) == tomorrow
 
 
 def test_new_cluster_spec_is_stored_unchanged(kubectl: Kubectl) -> None:

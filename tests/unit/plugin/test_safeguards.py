@@ -5,14 +5,17 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcd_operator.api.restore import EtcdRestore
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import members, objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
-from kubectl_etcd.commands.backups import restore_backup
+from kubectl_etcd.commands.backups import restore_backup, roll_back
 from kubectl_etcd.commands.maintenance import resume_cluster
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ChangeOptions
+from kubectl_etcd.model.backups import restore_timeout
+from support import restores
 from support.plugin import cluster, lost_quorum_status, pod
 
 KUBECTL = Kubectl(namespace="team", context="test", kubeconfig="/dev/null", user=None, timeout=1)
@@ -53,6 +56,24 @@ def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPa
         restore_backup(
             KUBECTL, "a", INTERACTIVE, source="b", restore_name=None, safety_snapshot=True, identity_secret=None
         )
+
+
+@pytest.mark.parametrize(("seconds", "timeout"), [(60, None), (1800, None), (7200, "7200s"), (10**6, "86400s")])
+def test_restore_is_valid_for_as_long_as_the_command_waits(seconds: float, timeout: str | None) -> None:
+    assert restore_timeout(seconds).get("timeout") == timeout
+
+
+def test_expired_rollback_is_removed_before_it_is_requested_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    expired = EtcdRestore.model_validate(restores.manifest(rollback=True, status={"phase": "Completed"}))
+    actions: list[object] = []
+    monkeypatch.setattr(objects, "get", lambda *_: restores.cluster(state="Completed"))
+    monkeypatch.setattr(objects, "list_for", lambda *_: [expired])
+    monkeypatch.setattr(changes, "confirm", lambda *_: None)
+    monkeypatch.setattr(changes, "patch", lambda _, __, change, **___: actions.append(change["spec"]))
+    monkeypatch.setattr(changes, "wait", lambda *_: actions.append("wait"))
+    monkeypatch.setattr(changes, "finish", lambda *_, **__: None)
+    roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None)
+    assert actions == [{"rollback": False}, "wait", {"rollback": True}]
 
 
 @pytest.mark.parametrize(
