@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, Manifest
+from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key
 from support.fakes.context import make_context
 from support.restores import manifest as restore
@@ -65,7 +66,7 @@ class Scheduled(World):
         """Reconcile an EtcdRestore with `scheduleRef`, and return its status."""
         if ("EtcdRestore", "ns", "back") not in self.objects:
             self.put(restore(safetySnapshot=False, **{"from": {"scheduleRef": {"name": "a"}}}))
-        controller = EtcdRestoreController(make_context(self))
+        controller = EtcdRestoreController(make_context(self, clock=Clock(now=lambda: self.at)))
         for _ in range(4):
             asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", "back"), changed=True))
         status: Manifest = self.named("EtcdRestore", "back")["status"]
@@ -250,7 +251,9 @@ def test_ambiguous_restore_lists_the_candidates_and_never_runs(cluster_id: str) 
     assert "a-20261121-1030 (0 keys" in status["message"]
     world.accept(world.retained()[-1])
     assert world.restore_status()["phase"] == "Failed"
-    assert RESTORE_ANNOTATION not in world.named("EtcdCluster", "a")["metadata"].get("annotations", {})
+    request = RestoreRequest.from_annotations(world.named("EtcdCluster", "a")["metadata"]["annotations"])
+    assert request is not None, "the failure is added to the cluster's history"
+    assert (request.location, request.rollback, request.expires_at) == (None, False, world.at)
 
 
 def test_recreated_cluster_is_restored_from_the_only_data_that_was_backed_up() -> None:
