@@ -135,7 +135,8 @@ class Observation:
     @property
     def credentials(self) -> dict[str, bytes]:
         """The source's credentials, by key. The fence record replaces a Secret that is missing."""
-        source, credentials = self.migration.spec.source, {}
+        source = self.migration.spec.source
+        credentials: dict[str, bytes] = {}
         for reference, keys in ((source.tls_ref, TLS_KEYS), (source.password_ref, PASSWORD_KEYS)):
             if reference and (secret := self.secrets.get(reference.name) or self.record):
                 credentials |= {key: secret.data[key] for key in keys if key in secret.data}
