@@ -57,7 +57,7 @@ class MigrationWorld(World):
         self.store.create({"apiVersion": API_VERSION, "kind": "EtcdMigration", "metadata": metadata, "spec": spec})
 
     def set_spec(self, **fields: Any) -> None:
-        owned = {"f:spec": {f"f:{name}": {} for name in fields}}
+        owned: Manifest = {"f:spec": {f"f:{name}": {} for name in fields}}
         entry = {"manager": "kubectl-patch", "time": timestamp(self.now), "fieldsV1": owned}
         self.edit("EtcdMigration", "m", {"metadata": {"managedFields": [entry]}, "spec": fields})
 
