@@ -120,7 +120,9 @@ def test_restore_expires_while_it_waits_for_its_safety_snapshot(world: World, ou
 
 
 def test_restore_expires_while_its_backup_is_missing(world: World) -> None:
-    world.store.create(restore_manifest("one", **{"from": {"backupRef": {"name": "old"}}}))
+    manifest = restore_manifest("one")
+    manifest["spec"]["from"] = {"backupRef": {"name": "old"}}
+    world.store.create(manifest)
     run(world, 2)
     reconcile_restores(world)
     assert 0 < (world.operator.result.requeue_after or 0) <= 1801
