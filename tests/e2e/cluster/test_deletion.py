@@ -6,10 +6,9 @@ from contextlib import contextmanager
 import pytest
 
 from devtools import environment
-from devtools.environment import OPERATOR
 from devtools.kube import Cluster, Manifest
 from e2e.cluster.test_adoption import OWNED
-from e2e.framework.cluster import OPERATOR_PODS, Etcd
+from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Etcd
 
 pytestmark = pytest.mark.slow
 

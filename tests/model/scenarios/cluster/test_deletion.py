@@ -321,3 +321,11 @@ def test_finalizer_is_removed_before_the_namespace_loses_the_operators_role() ->
     run(world, 2)
     world.store.delete("EtcdCluster", "a")
     assert world.cluster is None
+
+
+def test_finalizer_is_removed_when_a_write_reveals_the_terminating_namespace() -> None:
+    world = bound_cluster()
+    terminate_namespace(world, "ConfigMap")
+    run(world, 2)
+    world.store.delete("EtcdCluster", "a")
+    assert world.cluster is None

@@ -351,6 +351,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             if isinstance(error, Forbidden) and error.namespace_terminating:
                 # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
                 log.info("cluster.namespace_terminating")
+                if CLUSTER_FINALIZER in current.live.cluster.metadata.finalizers:
+                    await release_terminating_namespace(self._kube, memory.key.namespace)
                 memory.namespace_terminating = True
                 return Result()
             if current.is_cached:
