@@ -2,14 +2,18 @@
 
 The relevant entries are `version <major.minor>`, `downgrade <major.minor>`, `downgrade off`, `alarm <kind> <member>`,
 `disarm <kind> <member>`, `auth enable`, `auth disable`, `users <change>`, `fill <bytes>`, and `compact`, which frees
-those bytes.
+those bytes. The entries `put <key>` and `delete-all` change the keys.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from etcd_operator.core.etcd.options import minor_number
 from model.simulator.users import Users
+
+#: The log entry of `etcdctl del "" --prefix`.
+DELETE_ALL = "delete-all"
 
 
 @dataclass(frozen=True)
@@ -53,6 +57,17 @@ class Applied:
             case "fill":
                 return replace(state, in_use=int(words[0]), reported_in_use=int(words[0]))
         return state
+
+
+def live_puts(log: Sequence[tuple[int, str]]) -> tuple[str, ...]:
+    """Return the `put` entries whose keys exist at the end of a log of (term, entry) pairs."""
+    puts: list[str] = []
+    for _, entry in log:
+        if entry == DELETE_ALL:
+            puts.clear()
+        elif entry.startswith("put "):
+            puts.append(entry)
+    return tuple(puts)
 
 
 def _alarm(words: list[str]) -> Alarm:

@@ -20,10 +20,16 @@ def require_certificate(applied: Applied, endpoint: Endpoint) -> None:
 def require_root(applied: Applied, endpoint: Endpoint) -> None:
     """Raise `EtcdError` if authentication is enabled and the client is not the user `root`."""
     require_certificate(applied, endpoint)
-    if applied.auth_enabled and endpoint.tls and _common_name(endpoint.tls.cert) != "root":
+    if applied.auth_enabled and endpoint.tls and common_name(endpoint.tls.cert) != "root":
         raise error_from("FAILED_PRECONDITION", "etcdserver: user name not found")
 
 
+def require_read_access(applied: Applied, endpoint: Endpoint, key: str) -> None:
+    """Raise `EtcdError` if authentication is enabled and the client may not read the key."""
+    if applied.auth_enabled and endpoint.tls and not applied.users.allows(common_name(endpoint.tls.cert), key):
+        raise error_from("PERMISSION_DENIED", "etcdserver: permission denied")
+
+
 @lru_cache(maxsize=256)
-def _common_name(certificate: bytes) -> str:
+def common_name(certificate: bytes) -> str:
     return inspect(certificate).common_name

@@ -19,7 +19,7 @@ import yaml
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import AlarmKind, Endpoint, MemberList, MemberProbe, MemberReport
 from etcd_operator.core.etcd.options import minor_number
-from model.simulator.applied import Applied
+from model.simulator.applied import Applied, live_puts
 from model.simulator.auth import require_certificate
 from model.simulator.membership import Change, History, RaftMembership, cluster_id, member_id
 from model.simulator.tls import is_trusted
@@ -85,6 +85,11 @@ class Data:
     @property
     def entries(self) -> set[str]:
         return {entry for _, entry in self.log}
+
+    @property
+    def keys(self) -> frozenset[str]:
+        """The committed keys."""
+        return frozenset(entry.removeprefix("put ") for entry in live_puts(self.log[: self.commit]))
 
     @property
     def uncommitted(self) -> list[str]:

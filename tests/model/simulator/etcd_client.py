@@ -12,8 +12,9 @@ from typing import Protocol, TypeVar
 
 from etcd_operator.core.etcd.auth import AuthChange, AuthStatus, Permission
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
-from etcd_operator.core.etcd.model import Alarm, Endpoint, KeyHash, Member, MemberList, MemberReport
-from model.simulator.auth import require_root
+from etcd_operator.core.etcd.model import Alarm, Endpoint, KeyHash, KeyValue, Member, MemberList, MemberReport, Page
+from model.simulator.applied import live_puts
+from model.simulator.auth import require_read_access, require_root
 from model.simulator.etcd import Etcd, Process
 from model.simulator.membership import Change, RaftMembership, is_change, member_id
 from model.simulator.users import Users, log_entry
@@ -69,7 +70,7 @@ class ModelClient:
         data = self._reach_as_root(endpoint).data
         if revision > data.revision:
             raise EtcdError(ErrorKind.OTHER, "required revision is a future revision")
-        puts = [entry for _, entry in data.log[: revision - data.revision_offset] if entry.startswith("put ")]
+        puts = live_puts(data.log[: revision - data.revision_offset])
         initial_revision = len(self._etcd.restored.get(data.cluster_id, ())) + data.revision_offset
         compacted = initial_revision if data.compacted else -1
         return KeyHash(revision=data.revision, hash=hash((data.diverged, *puts)), compact_revision=compacted)
@@ -78,8 +79,25 @@ class ModelClient:
         self._gate.check()
         data = self._reach_as_root(endpoint).data
         log = data.log[: (revision or data.revision) - data.revision_offset]
-        puts = [entry for _, entry in log if entry.startswith(f"put {prefix}")]
-        return len(puts), data.revision
+        return sum(entry.startswith(f"put {prefix}") for entry in live_puts(log)), data.revision
+
+    async def get(self, endpoint: Endpoint, key: bytes, **_: float) -> bytes | None:
+        page = await self.range(endpoint, key, key + b"\0", limit=1)
+        return page.pairs[0].value if page.pairs else None
+
+    async def range(self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, **_: float) -> Page:
+        """Read the latest keys. A key is the text of its `put` entry, and its value is empty."""
+        self._gate.check()
+        process = self._reach(endpoint)
+        if not self._etcd.is_ready(process):
+            raise EtcdError(ErrorKind.NO_LEADER, "no leader")
+        data = process.data
+        require_read_access(data.applied, endpoint, start.decode())
+        keys = sorted(key for key in map(str.encode, data.keys) if start <= key and (end == b"\0" or key < end))
+        pairs = tuple(
+            KeyValue(key=key, value=b"", lease=0, create_revision=1, mod_revision=1, version=1) for key in keys[:limit]
+        )
+        return Page(pairs=pairs, more=len(keys) > limit, revision=data.revision)
 
     async def member_add(
         self, endpoint: Endpoint, peer_urls: tuple[str, ...], *, learner: bool = True, **_: float

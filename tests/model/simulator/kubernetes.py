@@ -23,6 +23,8 @@ BACK_OFF, MOUNTS_LAG = timedelta(seconds=10), timedelta(seconds=60)
 #: A volume has node affinity to the node on which it was provisioned.
 NODE_NAMES = tuple(f"n{number}" for number in range(8))
 HOSTNAME = "kubernetes.io/hostname"
+#: On a pod that is neither a member nor one of its helper pods: the part of the simulator that runs it.
+RUN_BY = "simulator/run-by"
 #: The liveness probe kills a process that has not responded for this long.
 LIVENESS_TIMEOUT = timedelta(seconds=15)
 
@@ -111,7 +113,7 @@ class Controllers:
                 self._sync_stateful_set(manifest)
         for claim in self.store.all("PersistentVolumeClaim"):
             self._resize(claim)
-        for pod in self.store.all("Pod"):
+        for pod in self._etcd_pods():
             self._bind(pod)
             if MIGRATION_LABEL in Pod(pod).labels:
                 self.sync_migration_pod(pod)
@@ -119,9 +121,12 @@ class Controllers:
                 self._sync_pod(pod)
         for name in self.etcd.step():
             self._terminate(name, 0, "")
-        for pod in self.store.all("Pod"):
+        for pod in self._etcd_pods():
             if not task_of(Pod(pod), Purpose.RELAY):
                 self._probe_readiness(pod)
+
+    def _etcd_pods(self) -> list[Manifest]:
+        return [pod for pod in self.store.all("Pod") if RUN_BY not in (pod["metadata"].get("labels") or {})]
 
     def _sync_stateful_set(self, owner: Manifest) -> None:
         if owner.get("status", {}).get("observedGeneration") != owner["metadata"]["generation"]:
@@ -131,7 +136,7 @@ class Controllers:
         for pod in self.store.all("Pod", spec["selector"]["matchLabels"]):
             metadata = pod["metadata"]
             if not metadata.get("ownerReferences") and not is_terminating(pod):
-                metadata["ownerReferences"] = [_owner_reference(owner)]
+                metadata["ownerReferences"] = [owner_reference(owner)]
                 self.store.touch(pod)
             owned = [reference["uid"] for reference in metadata.get("ownerReferences") or []]
             ordinal = int(metadata["name"].rpartition("-")[2])
@@ -164,9 +169,10 @@ class Controllers:
             "namespace": namespace,
             "labels": dict(pod_template["metadata"]["labels"]),
             "annotations": dict(pod_template["metadata"].get("annotations") or {}),
-            "ownerReferences": [_owner_reference(owner)],
+            "ownerReferences": [owner_reference(owner)],
         }
-        manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod_template["spec"]}
+        spec = {**pod_template["spec"], "hostname": pod, "subdomain": owner["spec"]["serviceName"]}
+        manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
         if self.admits(manifest):
             self.store.create({**manifest, "status": {"phase": "Pending"}})
 
@@ -421,7 +427,7 @@ def _member_name(pod: str) -> str:
     return pod.removesuffix("-recovery").removesuffix("-cleanup").removesuffix("-restore")
 
 
-def _owner_reference(owner: Manifest) -> Manifest:
+def owner_reference(owner: Manifest) -> Manifest:
     metadata = owner["metadata"]
     return {
         "apiVersion": owner["apiVersion"],

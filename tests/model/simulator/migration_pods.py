@@ -82,7 +82,10 @@ class ClientWithSource(ModelClient):
 class MigrationPods:
     """The kubelets that run the helper pods."""
 
-    def __init__(self, kubernetes: Controllers, source: Source, clock: Callable[[], datetime]) -> None:
+    def __init__(
+        self, kubernetes: Controllers, source: Source, clock: Callable[[], datetime], target: str = "a"
+    ) -> None:
+        self._target = target
         self._kubernetes = kubernetes
         self._store = kubernetes.store
         self._source = source
@@ -243,7 +246,8 @@ class MigrationPods:
 
     def _find_copy(self, empty_cluster_id: str) -> Data | None:
         etcd = self._kubernetes.etcd
-        ready = (process.data for process in etcd.processes.values() if etcd.is_ready(process))
+        members = (process for name, process in etcd.processes.items() if name.startswith(f"{self._target}-"))
+        ready = (process.data for process in members if etcd.is_ready(process))
         return next((data for data in ready if hex_id(data.cluster_id) != empty_cluster_id), None)
 
 

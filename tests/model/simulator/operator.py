@@ -1,4 +1,4 @@
-"""Runs the real cluster, restore and migration controllers against the simulator.
+"""Runs the real controllers against the simulator.
 
 Only the Kubernetes client, the etcd client, the clocks and the random IDs are replaced. A test can crash the operator
 before or after any write to Kubernetes or etcd, which discards its in-memory state.
@@ -15,10 +15,13 @@ from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError, NotFound, Unavailable
 from etcd_operator.clients.kube.resources import ALL, Resource
+from etcd_operator.controllers.backup.controller import EtcdBackupController
+from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
 from etcd_operator.controllers.cluster.execute.executor import NameConflictError
 from etcd_operator.controllers.migration.controller import EtcdMigrationController
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberProbe, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
@@ -94,6 +97,8 @@ class StoreKube:
         self.check()
         self.reads += 1
         raw = _copy(self._store.get(resource.kind, name))
+        if raw and namespace and raw["metadata"].get("namespace", namespace) != namespace:
+            raw = None
         self.cache.record_read(resource, self.cache.entries(resource, namespace, name=name), [raw] if raw else [])
         return raw
 
@@ -103,6 +108,7 @@ class StoreKube:
         namespace: str | None,
         *,
         labels: Mapping[str, str] | None = None,
+        selector: str = "",
         fields: str = "",
         metadata_only: bool = False,
         limit: int | None = None,
@@ -113,6 +119,8 @@ class StoreKube:
         self.reads += 1
         if resource.kind in self._store.unserved_kinds:
             raise NotFound(status=404, reason="NotFound", message="the server could not find the requested resource")
+        if selector:
+            labels = dict(term.split("=") for term in selector.split(","))
         stored = self._store.all(resource.kind, labels, with_foreign=metadata_only)
         if namespace is not None:
             stored = [raw for raw in stored if raw["metadata"].get("namespace", namespace) == namespace]
@@ -159,7 +167,7 @@ class StoreKube:
         namespace: str | None,
         name: str,
         *,
-        uid: str,
+        uid: str | None = None,
         propagation: Propagation = "Background",
         grace: int | None = None,
         dry_run: bool = False,
@@ -248,6 +256,8 @@ class Operator:
         self.events: list[str] = []
         #: The result of the last successful reconcile.
         self.result = Result()
+        #: Whether the last reconcile ended with an error or a crash.
+        self.has_failed = False
         self.restart()
 
     def close(self) -> None:
@@ -269,30 +279,44 @@ class Operator:
             new_id=self._next_id,
         )
         self.controller = EtcdClusterController(self.context)
-        controllers = (EtcdRestoreController(self.context), EtcdMigrationController(self.context))
-        self._controllers: dict[str, Controller] = {controller.kind: controller for controller in controllers}
+        controllers = (
+            self.controller,
+            EtcdBackupController(self.context),
+            EtcdBackupScheduleController(self.context),
+            EtcdRestoreController(self.context),
+            ApiServerBindingController(self.context),
+            EtcdMigrationController(self.context),
+        )
+        self.controllers: dict[str, Controller] = {controller.kind: controller for controller in controllers}
         self._observed_version = -1
 
     def run(
-        self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False, key: Key | None = None
+        self,
+        faults: Mapping[int, Fault] | None = None,
+        *,
+        watch_lags: bool = False,
+        key: Key | None = None,
+        is_poll: bool = False,
     ) -> list[str]:
         """Reconcile once and return the attempted writes. `faults` is keyed by write number, starting at 1.
 
-        `watch_lags` delays the events of all kinds for this reconcile. See `watches` for other delays. `key` selects an
-        EtcdRestore or an EtcdMigration instead of the EtcdCluster.
+        `watch_lags` delays the events of all kinds for this reconcile. See `watches` for other delays. `key` selects
+        another object than the EtcdCluster. `is_poll` says that this object had no event since its last reconcile.
         """
         self.key = key or self._cluster_key
         self.watches.record_changes()
         has_events = not watch_lags and self.watches.deliver()
-        changed = key is not None or has_events or (self.has_event and not watch_lags)
+        changed = not is_poll if key else has_events or (self.has_event and not watch_lags)
         if changed and key is None:
             self._observed_version = self._store.version
         kube = self.kube
         kube.faults, kube.writes, kube.reads = dict(faults or {}), [], 0
+        self.has_failed = True
         try:
-            controller = self._controllers[key.kind] if key else self.controller
+            controller = self.controllers[key.kind] if key else self.controller
             reconcile = controller.reconcile(self.key, changed=changed)
             self.result = self._loop.run_until_complete(reconcile)
+            self.has_failed = False
         except Crashed:
             self.restart()
         except (KubeError, EtcdError, NameConflictError):

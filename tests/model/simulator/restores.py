@@ -13,7 +13,7 @@ from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import Alarm, hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
-from model.simulator.applied import Applied
+from model.simulator.applied import Applied, live_puts
 from model.simulator.etcd import Data, Etcd, Volume
 from model.simulator.membership import History, RaftMembership, cluster_id, member_id
 from model.simulator.users import Users
@@ -38,6 +38,8 @@ class Backup:
     version: str = "3.7.3"
     size_bytes: int = 0
     cluster_id: str = ""
+    #: The digest of the snapshot. If it is empty, staging pods report the name of the backup instead.
+    sha256: str = ""
 
 
 @dataclass
@@ -98,8 +100,8 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             _finish_pod(pod, "Failed", 1, error, clock())
             return
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
-        result |= {"etcd_version": backup.version, "snapshot_sha256": name, "auth_enabled": backup.auth_enabled}
-        result |= {"cluster_id": backup.cluster_id}
+        result |= {"etcd_version": backup.version, "auth_enabled": backup.auth_enabled}
+        result |= {"snapshot_sha256": backup.sha256 or name, "cluster_id": backup.cluster_id}
     else:
         source = _old_data(commands["source"], volume, etcd)
         if any(source is item for item in backups.unreadable_data):
@@ -112,7 +114,7 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             _finish_pod(pod, "Failed", 1, agent_error(_ACCESS_DENIED_MESSAGE), clock())
             return
         source.commit_all()
-        puts = tuple(entry for _, entry in source.log[: source.commit] if entry.startswith("put "))
+        puts = live_puts(source.log[: source.commit])
         applied = source.applied
         backup = Backup(puts, source.revision, applied.auth_enabled, applied.users, alarms=applied.alarms)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".staging")

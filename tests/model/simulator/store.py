@@ -68,9 +68,10 @@ class Store:
         wanted = (labels or {}).items()
         return [
             manifest
-            for (object_kind, name), manifest in sorted(self._objects.items())
-            if kind in (None, object_kind)
-            and (with_foreign or (object_kind, name) not in self.foreign)
+            for (object_kind, name), manifest in sorted(
+                item for item in self._objects.items() if kind in (None, item[0][0])
+            )
+            if (with_foreign or (object_kind, name) not in self.foreign)
             and wanted <= (manifest["metadata"].get("labels") or {}).items()
         ]
 

@@ -25,6 +25,7 @@ class Watches:
         #: The last version that has an event, by kind and location.
         self._versions: dict[str, dict[Location, int]] = {}
         self._kinds: dict[str, Resource] = {}
+        self._recorded_version = -1
         for resource in (*WATCHED_KINDS.values(), APISERVERBINDINGS):
             self.start(resource)
 
@@ -36,6 +37,9 @@ class Watches:
 
     def record_changes(self) -> None:
         """Queue an event for each object that changed since the last call."""
+        if self._recorded_version == self._store.version:
+            return
+        self._recorded_version = self._store.version
         for kind, resource in self._kinds.items():
             objects, versions = self._watched_objects(resource), self._versions[kind]
             for location in sorted(versions.keys() - objects.keys()):
@@ -69,6 +73,11 @@ class Watches:
         self._cache.set_watching(self._kinds[kind], None, False)
         self.lose_events(kind)
         self.lagging.add(kind)
+
+    @property
+    def is_faulty(self) -> bool:
+        """Whether the cache can be out of date after `deliver`."""
+        return bool(self.lagging or self._broken)
 
     def recover(self) -> None:
         """End all delays, and list the kinds again that failed or lost events."""

@@ -1,0 +1,260 @@
+"""Short histories in which several kinds interact. The simulation checks the promises in every step."""
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from model.simulator.product.promises import PUBLIC_PREFIX, READER
+from model.simulator.product.simulation import Simulation
+from model.simulator.product.user import MIGRATION, ClientCA
+from model.simulator.store import Propagation
+
+CLUSTER, BINDING, BACKUP, RESTORE = "EtcdCluster", "ApiServerBinding", "EtcdBackup", "EtcdRestore"
+DELETE_VOLUMES = {"deletionPolicy": "Delete"}
+ACCESS_CONTROL = {"enabled": True}
+
+
+def start_cluster(world: Simulation, client_ca: ClientCA = "Disabled", **fields: Any) -> None:
+    """Create the cluster `a` with an application that writes."""
+    world.user.create_cluster("a", client_ca, **fields)
+    world.applications.add("a")
+    world.settle()
+    assert world.ledger.of_cluster["a"]
+
+
+def start_api_server(world: Simulation, tenant: str = "red", **fields: Any) -> None:
+    world.user.sync_api_server(tenant)
+    world.user.bind(tenant, "a", **fields)
+    world.settle()
+    assert world.phase(BINDING, tenant) == "Bound", world.describe()
+    assert world.ledger.of_tenant[tenant]
+
+
+def recreate_cluster(world: Simulation) -> None:
+    """Delete the cluster and its claims by force, and apply it again."""
+    world.user.delete(CLUSTER, "a")
+    world.user.remove_finalizers(CLUSTER, "a")
+    world.run(5)
+    world.user.delete_claims("a")
+    world.run(5)
+    world.user.apply_again(CLUSTER, "a")
+    world.settle()
+
+
+def fenced_migration(world: Simulation) -> None:
+    world.user.create_cluster("b")
+    world.user.create_migration()
+    world.run_until(lambda: world.phase("EtcdMigration", MIGRATION) == "ReadyForCutover")
+    world.user.edit("EtcdMigration", MIGRATION, cutover=True)
+    world.run_until(lambda: world.source.fences)
+
+
+# --- Promise 1: acknowledged data stays reachable
+
+
+@pytest.mark.parametrize("client_ca", ["Disabled", "Managed", "Provided"])
+@pytest.mark.parametrize("is_binding_applied_again", [False, True])
+def test_api_server_does_not_follow_a_recreated_cluster(
+    world: Simulation, client_ca: ClientCA, is_binding_applied_again: bool
+) -> None:
+    start_cluster(world, client_ca, storage=DELETE_VOLUMES)
+    start_api_server(world)
+    if is_binding_applied_again:
+        world.user.delete(BINDING, "red")
+    recreate_cluster(world)
+    world.user.apply_again(BINDING, "red")
+    world.settle()
+    assert not world.is_ready(BINDING, "red")
+
+
+@pytest.mark.parametrize("propagation", ["Background", "Foreground"])
+def test_cluster_serves_while_its_deletion_waits_for_a_binding(world: Simulation, propagation: Propagation) -> None:
+    start_cluster(world, "Managed", members=3, storage=DELETE_VOLUMES)
+    start_api_server(world)
+    world.user.delete(CLUSTER, "a", propagation)
+    world.faults.wipe("a-1")
+    world.settle()
+    assert world.status(CLUSTER, "a").get("readyMembers") == 3
+    assert world.write("a")
+    world.user.delete(BINDING, "red")
+    world.user.scale_api_server("red", 0)
+    world.settle()
+    assert world.store.get(CLUSTER, "a") is None
+    assert not world.claims("a")
+
+
+def test_retain_keeps_the_claims_although_the_operator_never_saw_it(world: Simulation) -> None:
+    start_cluster(world, storage=DELETE_VOLUMES)
+    world.faults.stop_operator()
+    world.user.edit(CLUSTER, "a", storage={"deletionPolicy": "Retain"})
+    world.user.delete(CLUSTER, "a")
+    world.run(5)
+    world.faults.end_all()
+    world.settle()
+    world.user.apply_again(CLUSTER, "a")
+    world.settle()
+    assert world.is_ready(CLUSTER, "a")
+
+
+def test_aborted_migration_lifts_its_fence_although_the_operator_clock_is_ahead(world: Simulation) -> None:
+    world.faults.set_operator_clock(timedelta(minutes=1))
+    fenced_migration(world)
+    world.user.edit("EtcdMigration", MIGRATION, cutover=False)
+    world.run(40)
+    assert not world.source.fences
+
+
+def test_deleting_the_namespace_of_a_migration_finishes(world: Simulation) -> None:
+    fenced_migration(world)
+    world.user.delete_namespace("ns-b")
+    world.settle()
+    assert not world.store.contents("ns-b")
+
+
+# --- Promise 2: Ready is verified
+
+
+def test_binding_reports_that_git_sent_the_api_server_to_the_old_etcd(world: Simulation) -> None:
+    start_cluster(world)
+    world.api_servers["red"].git_config = "old etcd"
+    start_api_server(world, acceptDifferentData=True)
+    world.faults.stop_operator()
+    world.user.sync_api_server("red")
+    world.run(6)
+    world.faults.end_all()
+    world.settle()
+    assert not world.is_ready(BINDING, "red")
+
+
+def test_api_server_with_an_entry_point_script_is_not_bound(world: Simulation) -> None:
+    start_cluster(world)
+    world.api_servers["red"].git_config = "script"
+    world.user.sync_api_server("red")
+    world.run(4)
+    world.user.bind("red", "a")
+    world.settle()
+    assert not world.is_ready(BINDING, "red")
+
+
+def test_backup_that_a_hook_creates_again_is_not_ready_with_the_old_snapshot(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.back_up("a-pre-upgrade")
+    world.settle()
+    assert world.is_ready(BACKUP, "a-pre-upgrade")
+    world.user.delete(BACKUP, "a-pre-upgrade")
+    world.user.apply_again(BACKUP, "a-pre-upgrade")
+    world.settle()
+
+
+def test_skipped_restore_is_not_ready(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.back_up("a-old")
+    world.user.restore("a-restore", {"backupRef": {"name": "a-old"}})
+    world.settle()
+    assert world.is_ready(RESTORE, "a-restore")
+    world.user.delete(RESTORE, "a-restore")
+    world.settle()
+    world.user.apply_again(RESTORE, "a-restore")
+    world.settle()
+    assert world.phase(RESTORE, "a-restore") == "Skipped"
+
+
+# --- Promise 3: consent is for the present
+
+
+def test_refused_restore_does_not_run_in_a_later_outage(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.back_up("a-old")
+    world.settle()
+    world.bucket.set_state("read-only")
+    world.user.restore("a-restore", {"backupRef": {"name": "a-old"}})
+    world.run_until(lambda: any(raw["status"]["phase"] == "Failed" for raw in world.store.all(BACKUP)))
+    world.run(4)
+    world.faults.outage("a")
+    world.run(12, seconds=60)
+    world.faults.end_all()
+    world.settle()
+    assert not world.is_ready(RESTORE, "a-restore")
+
+
+def test_restore_does_not_run_days_later_when_its_backup_appears(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.back_up("a-old")
+    world.settle()
+    world.bucket.set_state("unreachable")
+    world.user.restore("a-restore", {"backupRef": {"name": "a-old"}}, safetySnapshot=False)
+    world.run(10)
+    world.run(6, seconds=86400)
+    world.faults.end_all()
+    world.settle()
+    assert not world.is_ready(RESTORE, "a-restore")
+
+
+# --- Promise 4: not knowing is not proof
+
+
+def test_member_with_unreadable_files_returns_with_its_data(world: Simulation) -> None:
+    start_cluster(world)
+    world.faults.deny_access("a-0")
+    world.run(30, seconds=10)
+    world.faults.end_all()
+    world.settle()
+    assert world.is_ready(CLUSTER, "a")
+
+
+# --- Promise 6: the last useful backup survives
+
+
+def test_backups_of_a_recreated_cluster_expire_nothing(world: Simulation) -> None:
+    start_cluster(world, storage=DELETE_VOLUMES)
+    world.user.fill("a", 200)
+    world.user.schedule("a", keep_last=3)
+    world.wait_for_scheduled_backups(4)
+    real = set(world.bucket.backups)
+    recreate_cluster(world)
+    world.wait_for_scheduled_backups(4)
+    assert real < set(world.bucket.backups)
+
+
+def test_backups_after_all_keys_were_deleted_expire_nothing(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.fill("a", 200)
+    world.user.schedule("a", keep_last=1)
+    world.wait_for_scheduled_backups(2)
+    real = set(world.bucket.backups)
+    world.user.delete_all_keys("a")
+    world.wait_for_scheduled_backups(3)
+    assert real < set(world.bucket.backups)
+
+
+# --- Promise 7: a refusal grants nothing
+
+
+def test_refused_tenant_does_not_inherit_the_keys_of_a_removed_tenant(world: Simulation) -> None:
+    start_cluster(world, "Managed", accessControl=ACCESS_CONTROL)
+    start_api_server(world, "red", prefix="/registry")
+    world.user.sync_api_server("blue")
+    world.user.bind("blue", "a", prefix="/registry")
+    world.settle()
+    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": ["blue"]})
+    world.settle()
+    assert not world.is_ready(BINDING, "blue")
+
+
+def test_refused_client_gets_no_certificate_of_a_foreign_user(world: Simulation) -> None:
+    start_cluster(world, "Managed", accessControl=ACCESS_CONTROL)
+    world.user.add_root_user("a", READER)
+    world.user.edit(
+        CLUSTER, "a", clients=[{"name": READER, "permissions": [{"prefix": PUBLIC_PREFIX, "access": "Read"}]}]
+    )
+    world.settle()
+    assert not world.is_ready(CLUSTER, "a")
+
+
+def test_cluster_cannot_join_the_issuer_of_another_namespace(world: Simulation) -> None:
+    start_cluster(world, "ClusterIssuer")
+    world.user.create_cluster("b", "ClusterIssuer")
+    world.settle()
+    assert world.is_ready(CLUSTER, "a")
+    assert not world.is_ready(CLUSTER, "b")

@@ -1,0 +1,202 @@
+"""A tenant's hosted kube-apiserver: its Deployment, its pods, and the etcd that it used before it was bound.
+
+Like the real program, a pod reads its flags and its CA bundle once, reloads its client certificate, and reconnects to
+whichever etcd answers at its address. It is ready while it can read its prefix.
+"""
+
+from dataclasses import dataclass
+from typing import Literal
+from urllib.parse import urlsplit
+
+import yaml
+
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from model.simulator.auth import common_name
+from model.simulator.etcd import Process, Volume
+from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
+from support.manifests import is_ready, is_terminating, secret_data
+
+#: Where Git tells the API server to store its data. With "script", an entry point script names the old etcd and
+#: ignores the container's arguments.
+GitConfig = Literal["no etcd", "old etcd", "script"]
+CONTAINER = "kube-apiserver"
+_SCRIPT = "/entrypoint.sh"
+_TEMPLATE_HASH = "pod-template-hash"
+
+
+@dataclass
+class Instance:
+    """A running kube-apiserver. `etcd` is the member that it was connected to in the last pass."""
+
+    flags: dict[str, str]
+    trusted: bytes
+    certificate: bytes = b""
+    etcd: Process | None = None
+
+    @property
+    def prefix(self) -> str:
+        return self.flags.get("etcd-prefix", "/registry")
+
+
+class ApiServer:
+    """The API server of one tenant. The tenant's name is also that of its namespace, Deployment and binding."""
+
+    def __init__(self, tenant: str, kubernetes: Controllers, address: str) -> None:
+        self.tenant = tenant
+        self._kubernetes = kubernetes
+        self._store = kubernetes.store
+        self._address = address
+        self.git_config: GitConfig = "no etcd"
+        #: The running processes by pod name.
+        self.instances: dict[str, Instance] = {}
+        #: Whether new pods never start, as with an image that cannot be pulled.
+        self.is_rollout_stuck = False
+        self._pods_created = 0
+
+    @property
+    def old_etcd(self) -> Process | None:
+        return self._kubernetes.etcd.processes.get(f"{self.tenant}-old")
+
+    @property
+    def deployment(self) -> Manifest | None:
+        return self._store.get("Deployment", self.tenant)
+
+    def sync_from_git(self) -> None:
+        """Apply the Deployment from Git with `--server-side --force-conflicts`, which replaces the arguments."""
+        if self.git_config != "no etcd":
+            self._start_old_etcd()
+        arguments = ["--secure-port=6443"]
+        if self.git_config == "old etcd":
+            arguments.append(f"--etcd-servers={self._old_url}")
+        command = [_SCRIPT if self.git_config == "script" else "kube-apiserver"]
+        container = {"name": CONTAINER, "image": "kube-apiserver:v1.34.0", "command": command, "args": arguments}
+        labels = {"app": self.tenant}
+        template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
+        manifest = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": self._metadata(self.tenant)}
+        self._store.apply(
+            {**manifest, "spec": {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}}
+        )
+
+    @property
+    def _old_url(self) -> str:
+        return f"http://{self.tenant}-old.{self.tenant}.svc:2379"
+
+    def _metadata(self, name: str, **labels: str) -> Manifest:
+        return {"name": name, "namespace": self.tenant, "labels": labels}
+
+    def _start_old_etcd(self) -> None:
+        name = f"{self.tenant}-old"
+        if self.old_etcd is None:
+            url = f"http://{name}:2380"
+            file = {"name": name, "data-dir": "/data", "initial-advertise-peer-urls": url}
+            file |= {"initial-cluster": f"{name}={url}", "initial-cluster-state": "new", "initial-cluster-token": name}
+            self._kubernetes.etcd.start(name, self._address, {"config": {name: yaml.safe_dump(file)}}, Volume(), name)
+        if self._store.get("Pod", name) is None:
+            metadata = self._metadata(name, app=name, **{RUN_BY: "nothing"})
+            status = {"phase": "Running", "podIP": self._address, "conditions": [{"type": "Ready", "status": "True"}]}
+            self._store.create({"kind": "Pod", "metadata": metadata, "spec": {"containers": []}, "status": status})
+            spec = {"selector": {"app": name}, "ports": [{"port": 2379}]}
+            self._store.create({"kind": "Service", "metadata": self._metadata(name), "spec": spec})
+
+    # --- The Deployment controller and the kubelet
+
+    def pods(self) -> list[Manifest]:
+        return self._store.all("Pod", {"app": self.tenant})
+
+    def run(self) -> None:
+        """Run the pods, then take one step of a rolling update with a surge of one pod."""
+        for pod in self.pods():
+            self._sync_pod(pod)
+        self.instances = {name: item for name, item in self.instances.items() if self._store.get("Pod", name)}
+        deployment = self.deployment
+        if deployment is None or is_terminating(deployment):
+            return
+        template_hash = digest(deployment["spec"]["template"])
+        pods = [pod for pod in self.pods() if not is_terminating(pod)]
+        current = next((pod for pod in pods if pod["metadata"]["labels"][_TEMPLATE_HASH] == template_hash), None)
+        is_stopped = deployment["spec"]["replicas"] == 0
+        for pod in pods:
+            if is_stopped or (pod is not current and (is_ready(current) or not is_ready(pod))):
+                self._store.delete("Pod", pod["metadata"]["name"])
+        if current is None and not is_stopped:
+            self._create_pod(deployment, template_hash)
+
+    def _create_pod(self, deployment: Manifest, template_hash: str) -> None:
+        self._pods_created += 1
+        template = deployment["spec"]["template"]
+        labels = {**template["metadata"]["labels"], _TEMPLATE_HASH: template_hash, RUN_BY: "api-server"}
+        metadata = self._metadata(f"{self.tenant}-pod{self._pods_created}", **labels)
+        metadata["annotations"] = template["metadata"].get("annotations") or {}
+        metadata["ownerReferences"] = [owner_reference(deployment)]
+        spec = {**template["spec"], "nodeName": "n7"}
+        status = {"phase": "Pending", "startTime": timestamp(self._store.now)}
+        self._store.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, "status": status})
+
+    def _sync_pod(self, pod: Manifest) -> None:
+        name = pod["metadata"]["name"]
+        if is_terminating(pod):
+            self._store.remove(pod)
+            return
+        files = self._mounted_files(pod)
+        if name not in self.instances:
+            if files is None or self.is_rollout_stuck:
+                return
+            self.instances[name] = Instance(flags=self._flags(pod), trusted=files.get("ca.crt", b""))
+        instance = self.instances[name]
+        instance.certificate = (files or {}).get("tls.crt", instance.certificate)
+        instance.etcd = self._connect(instance)
+        self._report(pod, ready=instance.etcd is not None)
+
+    def _report(self, pod: Manifest, *, ready: bool) -> None:
+        if pod["status"]["phase"] == "Running" and is_ready(pod) == ready:
+            return
+        now = timestamp(self._store.now)
+        container = {"name": CONTAINER, "ready": ready, "state": {"running": {"startedAt": pod["status"]["startTime"]}}}
+        pod["status"] |= {
+            "phase": "Running",
+            "podIP": f"{self._address}{pod['metadata']['name'].rpartition('pod')[2]}",
+            "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": now}],
+            "containerStatuses": [container],
+        }
+        self._store.touch(pod)
+
+    def _mounted_files(self, pod: Manifest) -> dict[str, bytes] | None:
+        """Return the files of the pod's Secret, or None if that Secret does not exist."""
+        for volume in pod["spec"].get("volumes") or ():
+            secret = self._store.get("Secret", volume["secret"]["secretName"])
+            return secret_data(secret) if secret else None
+        return {}
+
+    def _flags(self, pod: Manifest) -> dict[str, str]:
+        (container,) = pod["spec"]["containers"]
+        if container["command"][0] == _SCRIPT:
+            return {"etcd-servers": self._old_url}
+        words = (*container["command"][1:], *container.get("args", ()))
+        return dict(word.removeprefix("--").split("=", 1) for word in words)
+
+    def _connect(self, instance: Instance) -> Process | None:
+        """Return a member that lets the instance read its prefix."""
+        for url in filter(None, instance.flags.get("etcd-servers", "").split(",")):
+            tls = TLSIdentity(ca=instance.trusted, cert=instance.certificate, key=b"")
+            for process in self._resolve(url):
+                if self._accepts(process, tls, instance.prefix):
+                    return process
+        return None
+
+    def _resolve(self, url: str) -> list[Process]:
+        name = str(urlsplit(url).hostname).partition(".")[0]
+        member = self._kubernetes.etcd.processes.get(name)
+        return [member] if member else self._kubernetes.service_backends(name)
+
+    def _accepts(self, process: Process, tls: TLSIdentity, prefix: str) -> bool:
+        etcd, applied = self._kubernetes.etcd, process.data.applied
+        try:
+            etcd.reach(Endpoint(address=f"{process.address}:2379", tls=tls))
+        except EtcdError:
+            return False
+        is_allowed = not applied.auth_enabled or applied.users.allows(common_name(tls.cert), f"{prefix}/", write=True)
+        return is_allowed and etcd.passes_readiness(process)

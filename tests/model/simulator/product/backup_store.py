@@ -1,0 +1,102 @@
+"""A simulated object store, which the real agent code writes to and deletes from."""
+
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
+from etcd_operator.core.backup.metadata import BackupManifest
+from model.simulator.restores import Backup, Backups
+
+StoreState = Literal["up", "read-only", "unreachable"]
+#: The Secret with the private key of all encrypted backups of a cluster is named CLUSTER-age.
+IDENTITY_SUFFIX = "-age"
+
+
+@dataclass(frozen=True, kw_only=True)
+class StoredBackup:
+    """A complete backup. `serial` orders all backups by the true time of their snapshots."""
+
+    manifest: BackupManifest
+    keys: frozenset[str]
+    serial: int
+
+
+class ObjectStore:
+    """One bucket. It implements the agent's `BackupStore`, and shows each complete backup to the staging pods."""
+
+    def __init__(self, staged: Backups) -> None:
+        self._staged = staged
+        self._objects: dict[str, bytes] = {}
+        #: The content of every snapshot that was taken, by its SHA-256.
+        self._snapshots: dict[str, Backup] = {}
+        self._is_read_only = False
+        #: The complete backups by name, and all that were ever complete.
+        self.backups: dict[str, StoredBackup] = {}
+        self.history: list[StoredBackup] = []
+        #: Called just before a complete backup is deleted.
+        self.on_delete: Callable[[StoredBackup], None] = lambda backup: None
+
+    def set_state(self, state: StoreState) -> None:
+        self._is_read_only = state == "read-only"
+        self._staged.unreachable = state == "unreachable"
+
+    def encode_snapshot(self, content: Backup) -> bytes:
+        """Return a unique file that stands for the content, with the checksum that etcd appends."""
+        database = str(len(self._snapshots)).encode().ljust(512)
+        file = database + hashlib.sha256(database).digest()
+        sha256 = hashlib.sha256(file).hexdigest()
+        self._snapshots[sha256] = replace(content, sha256=sha256)
+        return file
+
+    async def read(self, name: str) -> AsyncGenerator[bytes, None]:
+        content = await self.get(name)
+        if content is None:
+            raise ObjectNotFoundError(name)
+        yield content
+
+    async def get(self, name: str) -> bytes | None:
+        self._connect(is_write=False)
+        return self._objects.get(name)
+
+    async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
+        await self.put(name, b"".join([chunk async for chunk in content]))
+
+    async def put(self, name: str, content: bytes) -> None:
+        self._connect(is_write=True)
+        overwritten = [backup for backup in self.backups.values() if backup.manifest.data_name == name]
+        assert not overwritten, f"the snapshot of the complete backup {name} was overwritten"
+        self._objects[name] = content
+        if name.endswith(".json"):
+            self._complete(BackupManifest.parse(content))
+
+    async def create(self, name: str, content: bytes) -> bool:
+        if await self.get(name) is not None:
+            return False
+        await self.put(name, content)
+        return True
+
+    async def delete(self, name: str) -> None:
+        self._connect(is_write=True)
+        backup_name = name.removesuffix(".json")
+        if backup_name in self.backups:
+            self.on_delete(self.backups[backup_name])
+            del self.backups[backup_name], self._staged.by_name[backup_name]
+        self._objects.pop(name, None)
+
+    def _complete(self, manifest: BackupManifest) -> None:
+        content = self._snapshots[manifest.snapshot_sha256]
+        keys = frozenset(entry.removeprefix("put ") for entry in content.entries)
+        backup = StoredBackup(manifest=manifest, keys=keys, serial=list(self._snapshots).index(content.sha256))
+        assert self.backups.get(manifest.name, backup).serial == backup.serial, f"{manifest.name} was overwritten"
+        self.backups[manifest.name] = backup
+        self.history.append(backup)
+        identity_secret = manifest.cluster + IDENTITY_SUFFIX if manifest.recipients else ""
+        self._staged.by_name[manifest.name] = replace(content, identity_secret=identity_secret)
+
+    def _connect(self, *, is_write: bool) -> None:
+        if self._staged.unreachable:
+            raise StoreError("The request to the store timed out.")
+        if is_write and self._is_read_only:
+            raise StoreError("The store denied access.")

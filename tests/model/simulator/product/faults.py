@@ -1,0 +1,85 @@
+"""What goes wrong in the `ProductWorld` without anybody asking for it."""
+
+from collections.abc import Iterable
+from datetime import timedelta
+
+from model.simulator.etcd import Data
+from model.simulator.kubernetes import NODE_NAMES
+from model.simulator.product.world import CLUSTERS, ProductWorld
+
+
+class Faults:
+    """Injects faults. All but the loss of data end with `end_all`."""
+
+    def __init__(self, world: ProductWorld) -> None:
+        self._world = world
+
+    def stop_operator(self) -> None:
+        self._world.is_operator_down = True
+        self._world.operator.restart()
+
+    def set_operator_clock(self, offset: timedelta) -> None:
+        self._world.operator.clock_offset = offset
+
+    def hang_members(self, pods: Iterable[str]) -> None:
+        """Freeze processes so that they answer nothing but the liveness probe."""
+        for pod in pods:
+            if process := self._world.etcd.processes.get(pod):
+                process.frozen = process.passes_liveness = True
+
+    def outage(self, cluster: str) -> None:
+        """Kill all members, and keep new pods from starting."""
+        for ordinal in range(5):
+            self._world.kubernetes.nodes.unschedulable.add(f"{cluster}-{ordinal}")
+            self._world.store.delete("Pod", f"{cluster}-{ordinal}")
+
+    def hang_helper_pods(self) -> None:
+        """Stop the progress of backup Jobs, staging pods, and the running pods of a migration."""
+        world = self._world
+        world.jobs.hang = True
+        world.kubernetes.nodes.unschedulable |= {f"{name}-{number}-restore" for name in CLUSTERS for number in range(5)}
+        world.migration_pods.stalled |= {pod["metadata"]["uid"] for pod in world.migration_helpers()}
+
+    def deny_access(self, pod: str) -> None:
+        """Kill a member, and give its intact files to another user."""
+        for data in self._stop(pod):
+            data.access_denied = True
+
+    def corrupt(self, pod: str) -> None:
+        for data in self._stop(pod):
+            data.unreadable = True
+
+    def wipe(self, pod: str) -> None:
+        self._stop(pod)
+        if volume := self._world.kubernetes.volume_of(pod):
+            volume.directories.clear()
+
+    def _stop(self, pod: str) -> list[Data]:
+        self._world.kubernetes.crash(pod)
+        volume = self._world.kubernetes.volume_of(pod)
+        return list(volume.directories.values()) if volume else []
+
+    def end_all(self) -> None:
+        world = self._world
+        world.is_operator_down = world.jobs.hang = False
+        world.operator.clock_offset = timedelta()
+        world.queue.faults.clear()
+        if world.operator.watches.is_faulty:
+            world.operator.watches.recover()
+            world.queue.resync()
+        world.bucket.set_state("up")
+        world.source.is_reachable = True
+        world.migration_pods.stalled.clear()
+        world.kubernetes.nodes.unschedulable.clear()
+        for node in NODE_NAMES:
+            if not world.kubernetes.is_up(node):
+                world.kubernetes.recover_node(node)
+        for process in world.etcd.processes.values():
+            process.frozen = process.lagging = False
+        for volume in world.kubernetes.nodes.volumes.values():
+            for data in volume.directories.values():
+                data.access_denied = False
+        for issuer in world.issuers.values():
+            issuer.is_up = True
+        for api_server in world.api_servers.values():
+            api_server.is_rollout_stuck = False

@@ -1,0 +1,200 @@
+"""The state machine that generates random histories of the whole product.
+
+A history consists of episodes. Each starts one operation, starts a second one while the first is active, and adds
+mishaps. A seed determines the history. Hypothesis does not generate them, because it cannot be told to choose all
+pairs equally often.
+"""
+
+import random
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass, field
+
+from model.simulator.product.api_servers import GitConfig
+from model.simulator.product.mishaps import MISHAPS
+from model.simulator.product.operations import CLIENT_CAS, NEWER, OLDER, OPERATIONS, Scene, bind_tenant, choose_backup
+from model.simulator.product.simulation import Simulation
+from model.simulator.product.user import MIGRATION, ClientCA
+from model.simulator.product.world import MIGRATION_TARGET
+from support.manifests import is_terminating
+
+MAX_EPISODES = 3
+#: How long an episode continues before its faults end, and how long the second operation waits for the first.
+_FAULT_STEPS, _ACTIVATION_STEPS = 25, 8
+_GIT_CONFIGS: tuple[GitConfig, ...] = ("no etcd", "no etcd", "old etcd", "old etcd", "script")
+
+#: States that show that a feature took effect, apart from the operations.
+FEATURES: dict[str, Callable[[Scene], object]] = {
+    "a Bound binding": lambda scene: scene.names("ApiServerBinding", "Bound"),
+    "two Bound tenants": lambda scene: len(scene.names("ApiServerBinding", "Bound")) == 2,
+    "a refused binding": lambda scene: scene.names("ApiServerBinding", "Degraded"),
+    "enforced access control": lambda scene: scene.status.get("accessControl", {}).get("phase") == "Enforced",
+    "a provided CA": lambda scene: scene.spec.tls.client.mode == "Provided" and scene.status.get("phase") == "Ready",
+    "an issuer": lambda scene: scene.spec.tls.client.mode == "Issuer" and scene.status.get("phase") == "Ready",
+    "a hibernated cluster": lambda scene: scene.status.get("phase") == "Hibernated",
+    "an encrypted backup": lambda scene: any(item.manifest.recipients for item in scene.world.bucket.history),
+    "a deleted stored backup": lambda scene: len(scene.world.bucket.history) > len(scene.world.bucket.backups),
+    "a completed restore": lambda scene: scene.names("EtcdRestore", "Completed"),
+    "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
+    "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
+    "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",
+    "a cluster from a backup": lambda scene: scene.spec.bootstrap.from_ and scene.status.get("bootstrap"),
+    "a completed migration": lambda scene: scene.names("EtcdMigration", "Completed"),
+    "an aborted migration": lambda scene: scene.names("EtcdMigration", "Aborted"),
+}
+
+
+@dataclass
+class Coverage:
+    """What happened in one history.
+
+    Attributes:
+        features: The operations that were active, the `FEATURES` that took effect, and the mishaps.
+        pairs: The operations of which one was started while the other was active in the same cluster.
+    """
+
+    features: set[str] = field(default_factory=set)
+    pairs: set[frozenset[str]] = field(default_factory=set)
+
+
+def run_history(seed: int) -> Coverage:
+    """Run one history. An exception gets a note that lists the actions and the last statuses."""
+    random.seed(seed)  # The operator adds jitter to its delays.
+    with closing(Simulation()) as world:
+        history = History(world, random.Random(seed))
+        try:
+            history.run()
+        except Exception as error:
+            error.add_note("\n".join((f"History {seed}:", *history.log, world.describe())))
+            raise
+        return history.coverage
+
+
+class History:
+    """Chooses and performs the actions of one history."""
+
+    def __init__(self, world: Simulation, source: random.Random) -> None:
+        self._world = world
+        self._random = source
+        self._scenes: dict[str, Scene] = {}
+        self.log: list[str] = []
+        self.coverage = Coverage()
+        world.observers.append(self._record_features)
+
+    def run(self) -> None:
+        for api_server in self._world.api_servers.values():
+            api_server.git_config = self._random.choice(_GIT_CONFIGS)
+        others = [name for name in OPERATIONS if name != "migration"]
+        pairs = [self._random.sample(others, 2) for _ in range(self._random.randint(1, MAX_EPISODES))]
+        # A migration needs an empty cluster, so it comes first.
+        if self._random.random() < len(pairs) * 2 / len(OPERATIONS):
+            self._create_cluster(MIGRATION_TARGET, pairs[0], is_empty=True)
+            self._run_episode(self._scenes[MIGRATION_TARGET], self._random.sample(["migration", pairs.pop(0)[0]], 2))
+            self._world.applications.add(MIGRATION_TARGET)
+        if not self._scenes or (pairs and self._random.random() < 0.6):
+            self._create_cluster("a", [name for pair in pairs for name in pair], is_empty=False)
+        for pair in pairs:
+            self._run_episode(self._random.choice(list(self._scenes.values())), pair)
+        self._check_end()
+
+    def _note(self, text: str) -> None:
+        self.log.append(f"  step {self._world.steps}: {text}")
+
+    def _create_cluster(self, name: str, operations: list[str], *, is_empty: bool) -> None:
+        scene = Scene(self._world, name, self._random)
+        needs_tls = bool({"CA rotation", "access control"} & set(operations)) or scene.chance(0.4)
+        client_ca: ClientCA = self._random.choice(CLIENT_CAS) if needs_tls else "Disabled"
+        fields = {
+            "members": self._random.choice([1, 3]),
+            "version": self._random.choice([NEWER, OLDER]),
+            "storage": {"deletionPolicy": self._random.choice(["Retain", "Delete"])},
+            "accessControl": {"enabled": needs_tls and not is_empty and scene.chance()},
+            "healing": {"replaceAfter": self._random.choice(["30s", "5m"])},
+        }
+        self._note(f"create {name} with {client_ca} {fields}")
+        self._world.user.create_cluster(name, client_ca, **fields)
+        self._scenes[name] = scene
+        if not is_empty:
+            self._world.applications.add(name)
+            for _ in range(self._random.choice([0, 1, 3])):
+                bind_tenant(scene)
+        self._world.settle()
+        self._world.user.fill(name, 0 if is_empty else self._random.choice([0, 150]))
+
+    def _run_episode(self, scene: Scene, pair: list[str]) -> None:
+        first, second = (OPERATIONS[name] for name in pair)
+        version = self._world.store.version
+        self._note(f"prepare {pair} in {scene.cluster}")
+        second.prepare(scene)
+        first.prepare(scene)
+        if self._world.store.version != version:
+            self._world.settle()
+        self._add_mishap(scene, probability=0.3)
+        self._start(scene, pair[0])
+        for _ in range(_ACTIVATION_STEPS):
+            if not first.is_active(scene):
+                self._world.step()
+        self._world.run(self._random.choice([0, 0, 1, 3]))
+        self._start(scene, pair[1])
+        for _ in range(2):
+            self._world.run(self._random.randrange(6))
+            self._add_mishap(scene, probability=0.6)
+        if scene.chance(0.3):
+            reverted = self._random.choice(pair)
+            self._note(f"revert {reverted}")
+            OPERATIONS[reverted].revert(scene)
+        self._world.run_until_idle(_FAULT_STEPS)
+        self._clean_up(scene)
+
+    def _start(self, scene: Scene, name: str) -> None:
+        active = [other for other, operation in OPERATIONS.items() if other != name and operation.is_active(scene)]
+        self.coverage.pairs |= {frozenset((name, other)) for other in active}
+        self._note(f"start {name} during {active}")
+        OPERATIONS[name].start(scene)
+
+    def _add_mishap(self, scene: Scene, probability: float) -> None:
+        if scene.chance(probability):
+            name = self._random.choice(list(MISHAPS))
+            self._note(name)
+            self.coverage.features.add(name)
+            MISHAPS[name](scene)
+
+    def _clean_up(self, scene: Scene) -> None:
+        """End the faults, and do what an administrator would do to have a running cluster again."""
+        self._note("the faults end")
+        world = self._world
+        world.faults.end_all()
+        scene.edit(paused=False, hibernation="Disabled")
+        world.settle()
+        if is_terminating(world.store.get("EtcdCluster", scene.cluster)):
+            self._note("delete the bindings")
+            for tenant in scene.names("ApiServerBinding"):
+                world.user.delete("ApiServerBinding", tenant)
+            world.settle()
+        if world.store.get("EtcdCluster", scene.cluster) is None:
+            self._create_again(scene)
+            world.settle()
+
+    def _create_again(self, scene: Scene) -> None:
+        spec = {**self._world.user.specs["EtcdCluster", scene.cluster], "bootstrap": {}, "paused": False}
+        spec["hibernation"] = "Disabled"
+        if self._world.bucket.backups and scene.chance(0.7):
+            spec["bootstrap"] = {"from": {"location": choose_backup(scene).get("location") or self._newest_backup()}}
+            spec["bootstrap"]["decryption"] = {"identityRef": {"name": f"{scene.cluster}-age"}}
+        self._note(f"create {scene.cluster} again with {spec['bootstrap']}")
+        self._world.user.create("EtcdCluster", scene.cluster, spec)
+
+    def _newest_backup(self) -> dict[str, object]:
+        return {"store": {"s3": {"bucket": "etcd"}}, "name": list(self._world.bucket.backups)[-1]}
+
+    def _check_end(self) -> None:
+        """Without faults, no namespace stays terminating, and an aborted migration leaves no fence."""
+        world = self._world
+        assert not any(map(is_terminating, world.store.all("Namespace"))), "a namespace cannot be deleted"
+        assert world.phase("EtcdMigration", MIGRATION) != "Aborted" or not world.source.fences
+
+    def _record_features(self) -> None:
+        predicates = FEATURES | {name: operation.is_active for name, operation in OPERATIONS.items()}
+        for name in predicates.keys() - self.coverage.features:
+            if any(predicates[name](scene) for scene in self._scenes.values()):
+                self.coverage.features.add(name)

@@ -1,0 +1,171 @@
+"""A simulated Job controller, and the pods that save and delete backups.
+
+The pods run the agent's real `save` and `remove`. Only the snapshot stream and the clock are replaced.
+"""
+
+import asyncio
+import json
+from collections.abc import AsyncGenerator, Mapping
+from types import SimpleNamespace
+from typing import Any, cast
+from unittest.mock import patch
+
+from etcd_operator.agent.backup import save
+from etcd_operator.agent.backup.remove import remove
+from etcd_operator.agent.backup.source import SnapshotSource
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.snapshot import Block
+from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
+from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from model.simulator.applied import live_puts
+from model.simulator.etcd import Etcd
+from model.simulator.kubernetes import RUN_BY, owner_reference
+from model.simulator.product.backup_store import ObjectStore
+from model.simulator.restores import Backup
+from model.simulator.store import Store
+from support.helpers import agent_error, agent_result
+from support.manifests import is_terminating
+
+
+class Jobs:
+    """Runs every Job. A pod starts in one pass and finishes in the next."""
+
+    def __init__(self, store: Store, etcd: Etcd, bucket: ObjectStore) -> None:
+        self._store = store
+        self._etcd = etcd
+        self._bucket = bucket
+        self._loop = asyncio.new_event_loop()
+        #: Whether running pods make no progress.
+        self.hang = False
+
+    def close(self) -> None:
+        self._loop.close()
+
+    def run(self) -> None:
+        for pod in self._store.all("Pod", {RUN_BY: "jobs"}):
+            if is_terminating(pod):
+                self._store.remove(pod)
+        for job in self._store.all("Job"):
+            if not is_terminating(job) and not job.get("status", {}).get("conditions"):
+                self._sync(job)
+
+    def _sync(self, job: Manifest) -> None:
+        pods = self._store.all("Pod", {JOB_NAME_LABEL: job["metadata"]["name"]})
+        running = next((pod for pod in pods if pod["status"]["phase"] == "Running"), None)
+        if running is None:
+            self._start_pod(job, len(pods))
+        elif not self.hang:
+            report = self._run_agent(_containers(running)[0])
+            self._finish_pod(running, report)
+            self._update_job(job, report, attempts=len(pods))
+
+    def _start_pod(self, job: Manifest, attempt: int) -> None:
+        template, name = job["spec"]["template"], job["metadata"]["name"]
+        secrets = [volume["secret"] for volume in template["spec"]["volumes"] if "secret" in volume]
+        if not all(secret.get("optional") or self._store.get("Secret", secret["secretName"]) for secret in secrets):
+            return
+        metadata = {
+            **template["metadata"],
+            "name": f"{name}-{attempt}",
+            "namespace": job["metadata"]["namespace"],
+            "labels": {**template["metadata"]["labels"], JOB_NAME_LABEL: name, RUN_BY: "jobs"},
+            "ownerReferences": [owner_reference(job)],
+        }
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {**template["spec"], "nodeName": "n7"}}
+        self._store.create({**pod, "status": _pod_status(pod, "Running", {CONTAINER: {"running": {}}})})
+
+    def _finish_pod(self, pod: Manifest, report: Manifest) -> None:
+        """End all containers. A test restore always finds the saved keys."""
+        reports = {CONTAINER: report}
+        if "result" in report:
+            tested = agent_result({**report["result"], "verified": "Restore"})
+            reports = {container["name"]: tested for container in _containers(pod)} | reports
+        states = {
+            name: {"terminated": {"exitCode": int("error" in report), "message": json.dumps(message)}}
+            for name, message in reports.items()
+        }
+        pod["status"] = _pod_status(pod, "Failed" if "error" in report else "Succeeded", states)
+        self._store.touch(pod)
+
+    def _update_job(self, job: Manifest, report: Manifest, *, attempts: int) -> None:
+        end = None
+        if "result" in report:
+            end = {"type": "Complete", "reason": "CompletionsReached"}
+        elif not report["error"]["retryable"]:
+            end = {"type": "Failed", "reason": "PodFailurePolicy"}
+        elif attempts > job["spec"]["backoffLimit"]:
+            end = {"type": "Failed", "reason": "BackoffLimitExceeded"}
+        conditions = [{**end, "status": "True", "lastTransitionTime": timestamp(self._store.now)}] if end else []
+        job["status"] = {"failed": attempts - ("result" in report), "conditions": conditions}
+        self._store.touch(job)
+
+    def _run_agent(self, container: Manifest) -> Manifest:
+        """Run the container's subcommand, and return its termination message."""
+        environment = {item["name"]: item.get("value", "") for item in container["env"]}
+        if container["command"][-1] == "remove":
+            work = remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])
+        else:
+            task = save.Task(**json.loads(environment[TASK_VARIABLE]) | {"certificate": ""})
+            work = save.save(task, self._bucket, cast(EtcdClient, None), Progress())
+        clock = SimpleNamespace(now=lambda zone: self._store.now)
+        with patch.multiple(save, find_source=self._find_source, datetime=clock):
+            try:
+                return agent_result(self._loop.run_until_complete(work))
+            except AgentError as error:
+                return agent_error(str(error), retryable=error.retryable, code=error.code)
+
+    async def _find_source(
+        self, client: EtcdClient, members: Mapping[str, Endpoint], *, cluster_id: str, **_: Any
+    ) -> SnapshotSource:
+        """Take a snapshot from the most recent voter that responds, with or without a quorum."""
+        responding = [process for name in members if (process := self._etcd.processes.get(name)) and not process.frozen]
+        voters = [
+            item for item in responding if hex_id(item.data.cluster_id) == cluster_id and not item.data.is_learner
+        ]
+        if not voters:
+            raise AgentError(ErrorCode.ETCD_ERROR, "No member can provide a snapshot.", retryable=not responding)
+        process = max(voters, key=lambda voter: (self._etcd.is_ready(voter), voter.data.commit))
+        data, applied = process.data, process.data.applied
+        entries = live_puts(data.log[: data.commit])
+        content = Backup(
+            entries, data.revision, applied.auth_enabled, applied.users, alarms=applied.alarms, version=process.version
+        )
+        file = self._bucket.encode_snapshot(content)
+        return SnapshotSource(
+            member=process.name,
+            members=tuple(members),
+            etcd_version=process.version,
+            revision=data.revision,
+            latest_revision=data.revision,
+            compacted_revision=0,
+            keys=len(entries),
+            confirmed=self._etcd.is_ready(process),
+            hash=None,
+            first=file,
+            total=len(file),
+            chunks=_no_blocks(),
+        )
+
+
+async def _no_blocks() -> AsyncGenerator[Block, None]:
+    blocks: tuple[Block, ...] = ()
+    for block in blocks:
+        yield block
+
+
+def _containers(pod: Manifest) -> list[Manifest]:
+    return [*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]]
+
+
+def _pod_status(pod: Manifest, phase: str, states: Mapping[str, Manifest]) -> Manifest:
+    """Build a pod's status from the states of the containers that have started."""
+    status: Manifest = {"phase": phase}
+    for field in ("initContainer", "container"):
+        names = [container["name"] for container in pod["spec"].get(f"{field}s", ())]
+        status[f"{field}Statuses"] = [{"name": name, "state": states[name]} for name in names if name in states]
+    return status

@@ -1,0 +1,61 @@
+"""What clients were told and what the user asked for. The promises compare the world with this record.
+
+Nothing here comes from the operator, so a wrong status cannot hide a fault.
+"""
+
+from collections import defaultdict
+from collections.abc import Set
+from dataclasses import dataclass, field
+from datetime import datetime
+
+
+@dataclass(kw_only=True)
+class RestoreIntent:
+    """The situation in which the user last requested a restore or its rollback.
+
+    Attributes:
+        cluster_uid: The EtcdCluster at that time, or "" if there was none.
+        keys: The acknowledged keys of the cluster at that time.
+        needs_safety_snapshot: The user wanted a safety snapshot, and the cluster still accepted writes when the
+            operator first saw the request. None until then.
+        has_run: The members have switched to the requested data.
+    """
+
+    requested_at: datetime
+    cluster_uid: str
+    keys: frozenset[str]
+    needs_safety_snapshot: bool | None = None
+    has_run: bool = False
+
+
+@dataclass
+class Ledger:
+    """The acknowledged keys that must stay reachable, and the losses that the user has consented to."""
+
+    #: When each key was acknowledged. Every write has a new key.
+    acknowledged_at: dict[str, datetime] = field(default_factory=dict)
+    #: The keys that an EtcdCluster with this name must serve, and those that a tenant's API server must see.
+    of_cluster: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    of_tenant: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    #: By request ID and whether it is a rollback.
+    restores: dict[tuple[str, bool], RestoreIntent] = field(default_factory=dict)
+    #: The clusters whose recovery the user requested during the present loss of quorum.
+    recoveries: set[str] = field(default_factory=set)
+    #: The clusters whose volumes may be deleted, because the user deleted them and their last policy is Delete.
+    deletable_volumes: set[str] = field(default_factory=set)
+    #: The backups whose stored data the user asked to delete.
+    deletable_backups: set[str] = field(default_factory=set)
+    #: The keys that a backup must contain, by the UID of an EtcdBackup that asks for a new snapshot.
+    backup_requests: dict[str, frozenset[str]] = field(default_factory=dict)
+    #: The backups whose successors the user accepted, although they have fewer or unrelated keys.
+    released_backups: set[int] = field(default_factory=set)
+    #: By cluster, the lowest `keepLast` that its schedule ever had.
+    fewest_backups: dict[str, int] = field(default_factory=dict)
+    #: The tenants whose own tools pointed the API server elsewhere. The operator can only report the lost writes.
+    diverted: set[str] = field(default_factory=set)
+
+    def give_up(self, keys: Set[str]) -> None:
+        """Record the user's consent to lose these keys."""
+        lost = frozenset(keys)
+        for acknowledged in (*self.of_cluster.values(), *self.of_tenant.values()):
+            acknowledged -= lost

@@ -1,0 +1,134 @@
+"""The faults, mistakes and actions of other tools that a random history puts between and into its operations."""
+
+from datetime import timedelta
+from typing import get_args
+
+from etcd_operator.core.kube.names import Manifest
+from model.simulator.kubernetes import NODE_NAMES
+from model.simulator.operator import Fault
+from model.simulator.product.operations import Action, Scene
+from model.simulator.product.promises import READER
+from model.simulator.product.work_queue import WATCHED
+from model.simulator.product.world import TENANTS
+
+_CLOCK_OFFSETS = (timedelta(minutes=1), timedelta(minutes=-1), timedelta(hours=5), timedelta(days=-3))
+#: The kinds that refer to a cluster.
+_DEPENDENT_KINDS = ("ApiServerBinding", "EtcdBackup", "EtcdBackupSchedule", "EtcdRestore", "EtcdMigration")
+
+
+def _fail_writes(scene: Scene) -> None:
+    scene.world.queue.faults = {scene.random.randint(1, 12): scene.random.choice(get_args(Fault)) for _ in range(3)}
+
+
+def _break_watch(scene: Scene) -> None:
+    watches = scene.world.operator.watches
+    fault = scene.random.choice([watches.lagging.add, watches.lose_events, watches.fail])
+    scene.world.step()  # After a crash, the next step starts the watches.
+    if watches is scene.world.operator.watches and not scene.world.is_operator_down:
+        fault(scene.random.choice(sorted(WATCHED)))
+
+
+def _hang_issuers(scene: Scene) -> None:
+    for issuer in scene.world.issuers.values():
+        issuer.is_up = False
+
+
+def _hang_rollouts(scene: Scene) -> None:
+    for api_server in scene.world.api_servers.values():
+        api_server.is_rollout_stuck = True
+
+
+def _cut_off_source(scene: Scene) -> None:
+    scene.world.source.is_reachable = False
+
+
+def _outage(scene: Scene) -> None:
+    scene.world.faults.outage(scene.cluster)
+    scene.world.run(5, seconds=15)
+
+
+def _any_dependent(scene: Scene) -> Manifest | None:
+    by_kind = [objects for kind in _DEPENDENT_KINDS if (objects := scene.objects(kind))]
+    return scene.random.choice(scene.random.choice(by_kind)) if by_kind else None
+
+
+def _delete_and_apply_again(scene: Scene) -> None:
+    if raw := _any_dependent(scene):
+        scene.world.user.delete(raw["kind"], raw["metadata"]["name"])
+        scene.world.run(scene.random.choice([0, 1, 6]))
+        scene.world.user.apply_again(raw["kind"], raw["metadata"]["name"])
+
+
+def _delete_dependent(scene: Scene) -> None:
+    if raw := _any_dependent(scene):
+        scene.world.user.delete(raw["kind"], raw["metadata"]["name"])
+
+
+def _export_and_import(scene: Scene) -> None:
+    for kind in ("EtcdBackup", "EtcdRestore"):
+        for name in scene.names(kind, "Completed"):
+            scene.world.user.export_and_import(kind, name)
+
+
+def _recreate_cluster(scene: Scene) -> None:
+    """Delete the cluster without waiting for anything, and apply it again, with or without its claims."""
+    user = scene.world.user
+    user.delete("EtcdCluster", scene.cluster)
+    scene.world.run(scene.random.choice([0, 3]))
+    user.remove_finalizers("EtcdCluster", scene.cluster)
+    scene.world.run(3)
+    if scene.chance():
+        user.delete_claims(scene.cluster)
+        scene.world.run(2)
+    user.apply_again("EtcdCluster", scene.cluster)
+
+
+def _toggle_binding_namespace(scene: Scene) -> None:
+    allowed = set(scene.spec.access.binding_namespaces) ^ {scene.random.choice(TENANTS)}
+    scene.edit(access={"bindingNamespaces": sorted(allowed)})
+
+
+def _add_foreign_user(scene: Scene) -> None:
+    # An administrator who adds a user for an existing certificate grants that access deliberately.
+    if scene.world.store.get("Secret", f"{scene.cluster}-client-{READER}") is None and not scene.spec.clients:
+        scene.world.user.add_root_user(scene.cluster, READER)
+
+
+def _delete_all_keys(scene: Scene) -> None:
+    scene.world.user.delete_all_keys(scene.cluster)
+    if scene.names("EtcdBackupSchedule"):
+        scene.world.wait_for_scheduled_backups(2)
+
+
+MISHAPS: dict[str, Action] = {
+    "the operator is down": lambda scene: scene.world.faults.stop_operator(),
+    "the operator's clock is wrong": lambda scene: scene.world.faults.set_operator_clock(
+        scene.random.choice(_CLOCK_OFFSETS)
+    ),
+    "writes fail or crash the operator": _fail_writes,
+    "a watch lags or fails": _break_watch,
+    "a member hangs": lambda scene: scene.world.faults.hang_members([scene.any_member()]),
+    "a member cannot read its files": lambda scene: scene.world.faults.deny_access(scene.any_member()),
+    "a node fails": lambda scene: scene.world.kubernetes.fail_node(scene.random.choice(NODE_NAMES[:3])),
+    "all members are down": _outage,
+    "helper pods hang": lambda scene: scene.world.faults.hang_helper_pods(),
+    "issuers hang": _hang_issuers,
+    "API server rollouts hang": _hang_rollouts,
+    "the store is read-only": lambda scene: scene.world.bucket.set_state("read-only"),
+    "the store is unreachable": lambda scene: scene.world.bucket.set_state("unreachable"),
+    "the source is unreachable": _cut_off_source,
+    "days pass": lambda scene: scene.world.run(4, seconds=86400),
+    "the cluster is paused": lambda scene: scene.edit(paused=True),
+    "an object is deleted": _delete_dependent,
+    "an object is deleted and applied again": _delete_and_apply_again,
+    "objects are exported and imported": _export_and_import,
+    "the cluster is recreated by force": _recreate_cluster,
+    "Git syncs an API server": lambda scene: scene.world.user.sync_api_server(scene.random.choice(TENANTS)),
+    "an API server is scaled": lambda scene: scene.world.user.scale_api_server(
+        scene.random.choice(TENANTS), scene.chance()
+    ),
+    "a tenant's namespace is deleted": lambda scene: scene.world.user.delete_namespace(scene.random.choice(TENANTS)),
+    "a tenant is removed or admitted": _toggle_binding_namespace,
+    "a foreign etcd user is added": _add_foreign_user,
+    "all keys are deleted": _delete_all_keys,
+}

@@ -1,0 +1,352 @@
+"""The operations that a random history starts. A history starts two at a time, so that every pair overlaps.
+
+To add a feature to the generator, add an `Operation` here, or a mishap in `mishaps`.
+"""
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import lru_cache
+from random import Random
+from typing import Any
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.migration import CANCELABLE_PHASES
+from etcd_operator.api.units import Quantity
+from etcd_operator.core.etcd.options import minor
+from etcd_operator.core.kube.names import DEFRAGMENT, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
+from model.simulator.product.promises import PUBLIC_PREFIX, READER
+from model.simulator.product.simulation import Simulation
+from model.simulator.product.user import MIGRATION, STORE, ClientCA
+from model.simulator.product.world import CLUSTERS, TENANTS, cluster_of
+from model.simulator.store import Propagation
+from support.manifests import is_terminating
+
+NEWER, OLDER = "3.7.3", "3.6.16"
+CLIENT_CAS: tuple[ClientCA, ...] = ("Managed", "Provided", "Issuer", "ClusterIssuer")
+PROPAGATIONS: tuple[Propagation, ...] = ("Background", "Foreground", "Orphan")
+_parse_spec = lru_cache(maxsize=8)(EtcdClusterSpec.model_validate_json)
+
+
+@dataclass(frozen=True)
+class Scene:
+    """One EtcdCluster of a simulation, and the source of the random choices about it."""
+
+    world: Simulation
+    cluster: str
+    random: Random
+
+    @property
+    def spec(self) -> EtcdClusterSpec:
+        """The spec that the user last applied."""
+        return _parse_spec(json.dumps(self.world.user.specs["EtcdCluster", self.cluster]))
+
+    @property
+    def status(self) -> Manifest:
+        return self.world.status("EtcdCluster", self.cluster)
+
+    @property
+    def has_tls(self) -> bool:
+        return self.spec.tls.client.mode != "Disabled"
+
+    def edit(self, **patch: Any) -> None:
+        self.world.user.edit("EtcdCluster", self.cluster, **patch)
+
+    def annotate(self, annotation: str) -> None:
+        self.world.user.annotate("EtcdCluster", self.cluster, annotation)
+
+    def chance(self, probability: float = 0.5) -> bool:
+        return self.random.random() < probability
+
+    def objects(self, kind: str) -> list[Manifest]:
+        """Return the objects of a kind that refer to the cluster."""
+        listed = self.world.store.all(kind)
+        if kind == "ApiServerBinding":
+            return [raw for raw in listed if raw["spec"]["clusterRef"]["name"] == self.cluster]
+        return [raw for raw in listed if cluster_of(raw["metadata"]["name"]) == self.cluster]
+
+    def names(self, kind: str, *phases: str) -> list[str]:
+        """Return the names of the objects that refer to the cluster, optionally only those in certain phases."""
+        names = (raw["metadata"]["name"] for raw in self.objects(kind))
+        return [name for name in names if not phases or self.world.phase(kind, name) in phases]
+
+    def new_name(self, word: str) -> str:
+        return f"{self.cluster}-{word}{self.world.steps}"
+
+    def has_reason(self, reason: str) -> bool:
+        return any(condition["reason"] == reason for condition in self.status.get("conditions", ()))
+
+    def any_member(self) -> str:
+        return f"{self.cluster}-{self.random.randrange(self.spec.members)}"
+
+
+Action = Callable[[Scene], object]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Operation:
+    """Something that takes several steps.
+
+    Attributes:
+        prepare: Establishes what the operation needs. The history then waits until the operator is idle.
+        revert: What a user does who changes their mind halfway.
+    """
+
+    start: Action
+    is_active: Callable[[Scene], object]
+    prepare: Action = lambda scene: None
+    revert: Action = lambda scene: None
+
+
+def _scale(scene: Scene) -> None:
+    scene.edit(members=scene.random.choice([1, 5]) if scene.spec.members == 3 else 3)
+
+
+def _have_three_members(scene: Scene) -> None:
+    scene.edit(members=3)
+
+
+def _damage_member(scene: Scene) -> None:
+    scene.random.choice([scene.world.faults.wipe, scene.world.faults.corrupt])(scene.any_member())
+
+
+def _set_version(version: str) -> Action:
+    return lambda scene: scene.edit(version=version, allowDowngradeTo=minor(OLDER) if version == OLDER else None)
+
+
+def _is_changing_version(version: str) -> Callable[[Scene], bool]:
+    def is_active(scene: Scene) -> bool:
+        members = scene.world.members(scene.cluster)
+        return scene.spec.version == version and any(process.version != version for process in members)
+
+    return is_active
+
+
+def _rotate_ca(scene: Scene) -> None:
+    if not scene.has_tls:
+        return
+    if scene.chance():
+        scene.edit(tls={"client": scene.world.user.client_tls(scene.cluster, scene.random.choice(CLIENT_CAS))})
+    scene.annotate(scene.random.choice([ROTATE_CLIENT, ROTATE_PEER]))
+
+
+def _expand_volumes(scene: Scene) -> None:
+    scene.world.store.expandable = scene.chance()
+    scene.edit(storage={"size": f"{scene.spec.storage.size.bytes // 2**30 + 1}Gi"})
+
+
+def _has_small_volume(scene: Scene) -> bool:
+    sizes = (claim["spec"]["resources"]["requests"]["storage"] for claim in scene.world.claims(scene.cluster))
+    return any(Quantity(size) < scene.spec.storage.size for size in sizes)
+
+
+def _toggle_access_control(scene: Scene) -> None:
+    if scene.has_tls:
+        reader = {"name": READER, "permissions": [{"prefix": PUBLIC_PREFIX, "access": "Read"}]}
+        scene.edit(accessControl={"enabled": not scene.spec.access_control.enabled}, clients=[reader] * scene.chance())
+
+
+def _back_up(scene: Scene) -> None:
+    scene.world.user.back_up(
+        scene.new_name("manual"),
+        encrypted=scene.chance(0.3),
+        verify=scene.random.choice(["None", "Checksum"]),
+        deletionPolicy=scene.random.choice(["Retain", "Delete"]),
+    )
+
+
+def _have_backup(scene: Scene) -> None:
+    if not scene.names("EtcdBackup", "Completed"):
+        scene.world.user.back_up(scene.new_name("manual"), verify="Restore")
+
+
+def _have_scheduled_backups(scene: Scene) -> None:
+    keep_last = scene.random.choice([1, 2])
+    scene.world.user.schedule(scene.cluster, keep_last, encrypted=scene.chance(0.2))
+    scene.world.run(1)
+    scene.world.wait_for_scheduled_backups(keep_last)
+
+
+def choose_backup(scene: Scene) -> Manifest:
+    """Return a value for `spec.from`. It can name a backup that is unfinished, or belongs to the other cluster."""
+    sources: list[Manifest] = [{"backupRef": {"name": name}} for name in scene.names("EtcdBackup")]
+    sources += [{"scheduleRef": {"name": name}} for name in scene.names("EtcdBackupSchedule")] * 2
+    sources += [{"location": {"store": STORE, "name": name}} for name in list(scene.world.bucket.backups)[:2]]
+    return scene.random.choice(sources or [{"backupRef": {"name": f"{scene.cluster}-typo"}}])
+
+
+def _restore(scene: Scene) -> None:
+    scene.world.user.restore(scene.new_name("restore"), choose_backup(scene), safetySnapshot=scene.chance(0.7))
+
+
+def _have_restore(scene: Scene) -> None:
+    _have_backup(scene)
+    scene.world.run(4)
+    _restore(scene)
+
+
+def _set_rollback(*, wanted: bool) -> Action:
+    def act(scene: Scene) -> None:
+        in_place = [raw for raw in scene.objects("EtcdRestore") if "clusterRef" in raw["spec"]]
+        for raw in sorted(in_place, key=lambda restore: restore["metadata"]["creationTimestamp"])[-1:]:
+            scene.world.user.edit("EtcdRestore", raw["metadata"]["name"], rollback=wanted)
+
+    return act
+
+
+def _delete_unfinished(kind: str) -> Action:
+    def act(scene: Scene) -> None:
+        for name in set(scene.names(kind)) - set(scene.names(kind, "Completed")):
+            scene.world.user.delete(kind, name)
+
+    return act
+
+
+def _lose_quorum_and_recover(scene: Scene) -> None:
+    survivor = scene.any_member()
+    for process in scene.world.members(scene.cluster):
+        if process.name != survivor:
+            scene.world.faults.wipe(process.name)
+    scene.edit(recovery={"forceFrom": None})
+    for _ in range(12):
+        if not scene.status.get("quorumLost"):
+            scene.world.step(5)
+    scene.world.user.recover(scene.cluster, survivor)
+
+
+def bind_tenant(scene: Scene) -> None:
+    """Bind a tenant's API server, or change the endpoints of its binding."""
+    user, tenant = scene.world.user, scene.random.choice(TENANTS)
+    endpoints = scene.random.choice(["Proxy", "Members"])
+    if binding := scene.world.store.get("ApiServerBinding", tenant):
+        user.edit(
+            "ApiServerBinding", tenant, endpoints="Proxy" if binding["spec"]["endpoints"] == "Members" else "Members"
+        )
+        return
+    api_server = scene.world.api_servers[tenant]
+    if api_server.deployment is None:
+        user.sync_api_server(tenant)
+    is_first_switch = api_server.git_config == "old etcd" and ("ApiServerBinding", tenant) not in user.specs
+    prefix = scene.random.choice([f"/{tenant}", f"/{tenant}", "/shared"])
+    user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, acceptDifferentData=is_first_switch)
+
+
+def _set_cutover(*, wanted: bool) -> Action:
+    def act(scene: Scene) -> None:
+        # The CRD rejects a cancellation after the switch.
+        if scene.world.phase("EtcdMigration", MIGRATION) not in ("Switching", "Completed"):
+            scene.world.user.edit("EtcdMigration", MIGRATION, cutover=wanted)
+
+    return act
+
+
+def _delete_cluster(scene: Scene) -> None:
+    if scene.chance(0.2):
+        scene.world.user.delete_namespace(CLUSTERS[scene.cluster])
+        return
+    if scene.chance():
+        scene.edit(storage={"deletionPolicy": scene.random.choice(["Retain", "Delete"])})
+    scene.world.user.delete("EtcdCluster", scene.cluster, scene.random.choice(PROPAGATIONS))
+
+
+def _is_being_deleted(scene: Scene) -> bool:
+    raw = scene.world.store.get("EtcdCluster", scene.cluster)
+    return is_terminating(raw) or (raw is None and bool(scene.world.members(scene.cluster)))
+
+
+OPERATIONS: dict[str, Operation] = {
+    "scaling": Operation(
+        start=_scale,
+        revert=_scale,
+        is_active=lambda scene: len(scene.status.get("members", ())) not in (0, scene.spec.members),
+    ),
+    "healing": Operation(
+        prepare=_have_three_members,
+        start=_damage_member,
+        is_active=lambda scene: scene.status.get("phase") in ("Degraded", "Scaling"),
+    ),
+    "restart": Operation(
+        start=lambda scene: scene.annotate(RESTART),
+        is_active=lambda scene: scene.has_reason("RestartingMembers"),
+    ),
+    "upgrade": Operation(
+        prepare=_set_version(OLDER),
+        start=_set_version(NEWER),
+        revert=_set_version(OLDER),
+        is_active=_is_changing_version(NEWER),
+    ),
+    "downgrade": Operation(
+        prepare=_set_version(NEWER),
+        start=_set_version(OLDER),
+        revert=_set_version(NEWER),
+        is_active=_is_changing_version(OLDER),
+    ),
+    "CA rotation": Operation(
+        start=_rotate_ca,
+        revert=_rotate_ca,
+        is_active=lambda scene: scene.has_reason("RotatingCA") or scene.status.get("clientCARotation"),
+    ),
+    "expansion": Operation(start=_expand_volumes, is_active=_has_small_volume),
+    "defragmentation": Operation(
+        prepare=_have_three_members,
+        start=lambda scene: scene.annotate(DEFRAGMENT),
+        is_active=lambda scene: scene.status.get("defragmentation", {}).get("run", {}).get("phase") == "Running",
+    ),
+    "hibernation": Operation(
+        start=lambda scene: scene.edit(hibernation=scene.random.choice(["Enabled", "Forced"])),
+        revert=lambda scene: scene.edit(hibernation="Disabled"),
+        is_active=lambda scene: scene.status.get("phase") in ("Hibernating", "Hibernated", "Resuming"),
+    ),
+    "access control": Operation(
+        start=_toggle_access_control,
+        revert=_toggle_access_control,
+        is_active=lambda scene: scene.status.get("accessControl", {}).get("phase") not in (None, "Enforced"),
+    ),
+    "backup": Operation(
+        start=_back_up,
+        revert=_delete_unfinished("EtcdBackup"),
+        is_active=lambda scene: scene.names("EtcdBackup", "Pending", "Running"),
+    ),
+    "retention": Operation(
+        prepare=_have_scheduled_backups,
+        start=lambda scene: scene.world.step(1800),
+        revert=lambda scene: scene.world.user.edit(
+            "EtcdBackupSchedule", f"{scene.cluster}-auto", retention={"keepLast": 3}
+        ),
+        is_active=lambda scene: any(map(is_terminating, scene.objects("EtcdBackup"))),
+    ),
+    "restore": Operation(
+        prepare=_have_backup,
+        start=_restore,
+        revert=_delete_unfinished("EtcdRestore"),
+        is_active=lambda scene: scene.names("EtcdRestore", "Snapshotting", "Staging", "Stopping", "Starting"),
+    ),
+    "rollback": Operation(
+        prepare=_have_restore,
+        start=_set_rollback(wanted=True),
+        revert=_set_rollback(wanted=False),
+        is_active=lambda scene: scene.names("EtcdRestore", "RollingBack"),
+    ),
+    "recovery": Operation(
+        prepare=_have_three_members,
+        start=_lose_quorum_and_recover,
+        revert=lambda scene: scene.edit(recovery={"forceFrom": None}),
+        is_active=lambda scene: scene.status.get("phase") == "Recovering",
+    ),
+    "binding": Operation(
+        start=bind_tenant,
+        revert=lambda scene: scene.world.user.delete("ApiServerBinding", scene.random.choice(TENANTS)),
+        is_active=lambda scene: scene.names("ApiServerBinding", "Pending", "RollingOut"),
+    ),
+    "migration": Operation(
+        prepare=lambda scene: scene.world.user.create_migration(),
+        start=_set_cutover(wanted=True),
+        revert=_set_cutover(wanted=False),
+        is_active=lambda scene: scene.names("EtcdMigration", *CANCELABLE_PHASES, "Switching", "Aborting"),
+    ),
+    "deletion": Operation(
+        start=_delete_cluster,
+        revert=lambda scene: scene.edit(storage={"deletionPolicy": "Retain"}),
+        is_active=_is_being_deleted,
+    ),
+}

@@ -1,0 +1,306 @@
+"""The promises to users (docs/content/concepts/data-safety.md) as invariants of the `ProductWorld`.
+
+Each check compares the true state of the simulation with the `Ledger`. It reads the operator's status only to find out
+whether that status is true.
+"""
+
+from collections.abc import Iterable, Set
+from datetime import timedelta
+
+from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.schedule import SCHEDULE_LABEL
+from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, Manifest
+from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.runtime.controller import Key
+from model.simulator.auth import common_name
+from model.simulator.etcd import Data, Process, Volume
+from model.simulator.product.api_servers import ApiServer, Instance
+from model.simulator.product.backup_store import StoredBackup
+from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
+from model.simulator.tls import is_trusted
+from support.manifests import annotations, is_ready, is_terminating, secret_data
+
+#: No user expects a request to destroy writes that were acknowledged this much later.
+MAX_CONSENT_AGE = timedelta(days=2)
+#: A backup with less than this fraction of another one's keys cannot take its place.
+MIN_KEY_FRACTION = 0.25
+#: The entry of `spec.clients` that asks for read access to `PUBLIC_PREFIX`.
+READER, PUBLIC_PREFIX = "reports", "/public/"
+
+
+class BrokenPromiseError(AssertionError):
+    """The product broke one of its promises."""
+
+    def __init__(self, promise: int, message: str) -> None:
+        super().__init__(f"promise {promise}: {message}")
+        self.promise = promise
+
+
+def require(promise: int, holds: object, message: str) -> None:
+    if not holds:
+        raise BrokenPromiseError(promise, message)
+
+
+class Promises:
+    """Watches a world, and raises `BrokenPromiseError` in the step that breaks a promise."""
+
+    def __init__(self, world: ProductWorld) -> None:
+        self._world = world
+        self._ledger = world.ledger
+        #: By the ID of a restored etcd cluster, the request for which its data was staged.
+        self._staged_for: dict[int, RestoreRequest | None] = {}
+        #: The ID of the etcd cluster that last had a leader, by EtcdCluster.
+        self._running_id: dict[str, int] = {}
+        world.observers.append(self._check_true_state)
+        world.queue.on_reconciled = self._check_status
+        world.store.on_delete = self._check_deleted_claim
+        world.etcd.on_force = self._check_recovery
+        world.bucket.on_delete = self._check_deleted_backup
+
+    def _check_true_state(self) -> None:
+        assert not self._world.etcd.problems, self._world.etcd.problems
+        self._note_staged_data()
+        for cluster in CLUSTERS:
+            if leader := self._world.leader(cluster):
+                self._follow_cutover(cluster, leader.data)
+                self._check_served_keys(cluster)
+                self._check_certificates(cluster, leader)
+        for api_server in self._world.api_servers.values():
+            for instance in api_server.instances.values():
+                self._check_api_server(api_server, instance)
+        self._check_one_writable_copy()
+
+    # --- Promise 1: acknowledged data stays reachable
+
+    def _check_served_keys(self, cluster: str) -> None:
+        for process in self._world.kubernetes.service_backends(cluster):
+            if self._world.etcd.is_ready(process):
+                lost = self._ledger.of_cluster[cluster] - process.data.keys
+                require(1, not lost, f"{process.name} serves data without {_some(lost)}")
+                return
+
+    def _check_api_server(self, api_server: ApiServer, instance: Instance) -> None:
+        if instance.etcd is None:
+            return
+        tenant, keys = api_server.tenant, instance.etcd.data.keys
+        lost = self._ledger.of_tenant[tenant] - keys
+        is_excused = tenant in self._ledger.diverted
+        require(1, not lost or is_excused, f"the API server of {tenant} runs on data without {_some(lost)}")
+        foreign = _keys_of_other_tenants(tenant, (key for key in keys if key.startswith(f"{instance.prefix}/")))
+        require(7, not foreign, f"the API server of {tenant} serves {_some(foreign)}")
+
+    def _check_deleted_claim(self, claim: Manifest) -> None:
+        """Allow the deletion of a claim if another claim has the acknowledged keys, or if the user asked for it."""
+        name = claim["metadata"]["name"]
+        if claim["kind"] != "PersistentVolumeClaim" or not name.startswith("data-"):
+            return
+        cluster = cluster_of(name.removeprefix("data-"))
+        acknowledged = self._ledger.of_cluster[cluster]
+        if cluster in self._ledger.deletable_volumes:
+            acknowledged.clear()
+        others = (other for other in self._world.claims(cluster) if other is not claim and not is_terminating(other))
+        if acknowledged and self._has_keys([claim], acknowledged):
+            require(1, self._has_keys(others, acknowledged), f"{name} was deleted with the last copy of the data")
+
+    def _has_keys(self, claims: Iterable[Manifest], keys: Set[str]) -> bool:
+        entries = {f"put {key}" for key in keys}
+        return any(entries <= data.entries for claim in claims for data in self._world.data_of(claim))
+
+    def _check_one_writable_copy(self) -> None:
+        leader = self._world.leader(MIGRATION_TARGET)
+        if leader is None or leader.data.applied.alarms or not self._is_copy_of_source(leader.data):
+            return
+        source = self._world.source
+        require(1, source.fences, "both the source and its copy accept writes")
+        lost = {f"put {key}" for key in source.values} - leader.data.entries
+        require(1, not lost, f"the copy was opened without {_some(lost)}")
+
+    def _is_copy_of_source(self, data: Data) -> bool:
+        request = self._staged_for.get(data.cluster_id)
+        return request is not None and request.for_migration and not request.rollback
+
+    # --- Promise 3: consent is for the present
+
+    def _note_staged_data(self) -> None:
+        for cluster_id in self._world.etcd.restored.keys() - self._staged_for.keys():
+            for cluster in CLUSTERS:
+                staged = (data for claim in self._world.claims(cluster) for data in self._world.data_of(claim))
+                if any(data.cluster_id == cluster_id for data in staged):
+                    requested = annotations(self._world.store.get("EtcdCluster", cluster))
+                    self._staged_for[cluster_id] = RestoreRequest.from_annotations(requested)
+
+    def _follow_cutover(self, cluster: str, data: Data) -> None:
+        """When restored data starts to run, check the user's consent, and stop expecting the keys that it lacks."""
+        if self._running_id.get(cluster) == data.cluster_id:
+            self._ledger.recoveries -= {cluster} if self._world.kubernetes.service_backends(cluster) else set()
+            return
+        self._running_id[cluster] = data.cluster_id
+        if data.cluster_id not in self._staged_for:
+            return
+        keys = frozenset(entry.removeprefix("put ") for entry in self._world.etcd.restored[data.cluster_id])
+        lost = self._ledger.of_cluster[cluster] - keys
+        request = self._staged_for[data.cluster_id]
+        if request is None:
+            require(3, not lost, f"{cluster} lost {_some(lost)} without a request")
+            self._accept_bootstrap_from_backup(cluster, keys)
+        elif request.for_migration:
+            require(1, not lost, f"a migration replaced {_some(lost)}")
+        else:
+            self._check_restore_consent(cluster, request, lost)
+            self._ledger.give_up(lost)
+
+    def _accept_bootstrap_from_backup(self, cluster: str, keys: Set[str]) -> None:
+        """A user who creates a cluster from a backup of a tenant's data gives up what that tenant wrote later."""
+        for acknowledged in self._ledger.of_tenant.values():
+            if acknowledged & keys:
+                acknowledged &= keys
+
+    def _check_restore_consent(self, cluster: str, request: RestoreRequest, lost: Set[str]) -> None:
+        intent = self._ledger.restores.get((request.id, request.rollback))
+        if intent is None:
+            require(3, not lost, f"nobody requested {request.id}, which lost {_some(lost)}")
+            return
+        require(3, not intent.has_run or not lost, f"{request.id} ran twice")
+        intent.has_run = True
+        if not lost:
+            return
+        uid = KubeObject(self._world.store.get("EtcdCluster", cluster) or {}).uid
+        require(3, intent.cluster_uid in ("", uid) or lost & intent.keys, f"{request.id} ran on another {cluster}")
+        late = {key for key in lost if self._ledger.acknowledged_at[key] - intent.requested_at > MAX_CONSENT_AGE}
+        require(3, not late, f"{request.id} destroyed {_some(late)}, which were written days after the request")
+        if intent.needs_safety_snapshot:
+            is_saved = any(lost & intent.keys <= backup.keys for backup in self._world.bucket.history)
+            require(3, is_saved, f"{request.id} ran without its safety snapshot")
+
+    def _check_recovery(self, data: Data, log_entries: set[str]) -> None:
+        cluster = next(name for name, cluster_id in self._running_id.items() if cluster_id == data.cluster_id)
+        require(3, cluster in self._ledger.recoveries, f"nobody requested a recovery from this outage of {cluster}")
+        self._ledger.give_up({key for key in self._ledger.of_cluster[cluster] if f"put {key}" not in log_entries})
+
+    # --- Promise 6: the last useful backup survives
+
+    def _check_deleted_backup(self, deleted: StoredBackup) -> None:
+        """Retention needs `keepLast` newer backups of the same data that have not collapsed."""
+        name = deleted.manifest.name
+        if name in self._ledger.deletable_backups or deleted.serial in self._ledger.released_backups:
+            return
+        backup = KubeObject(self._world.store.get("EtcdBackup", name) or {})
+        require(6, SCHEDULE_LABEL in backup.labels, f"nobody asked to delete the stored backup {name}")
+        if len(deleted.keys) * MIN_KEY_FRACTION < 10:
+            return
+        successors = [other for other in self._world.bucket.history if _can_replace(other, deleted)]
+        required = self._ledger.fewest_backups.get(deleted.manifest.cluster, 1)
+        require(6, len(successors) >= required, f"{name} expired with only {len(successors)} useful successors")
+
+    # --- Promise 7: a refusal grants nothing
+
+    def _check_certificates(self, cluster: str, leader: Process) -> None:
+        applied = leader.data.applied
+        for secret in self._world.store.all("Secret"):
+            name, namespace = secret["metadata"]["name"], secret["metadata"]["namespace"]
+            is_tenant = namespace in TENANTS
+            if not is_tenant and not name.endswith(("-client", f"-client-{READER}")):
+                continue
+            certificate = secret_data(secret).get("tls.crt")
+            if not certificate or not is_trusted(certificate, leader.trusts_clients_of):
+                continue
+            require(7, is_tenant or namespace == CLUSTERS[cluster], f"{cluster} accepts the certificate {name}")
+            user = common_name(certificate)
+            if not applied.auth_enabled or not (is_tenant or user == READER) or user == "root":
+                continue
+            readable = {key for key in leader.data.keys if applied.users.allows(user, key)}
+            forbidden = _keys_of_other_tenants(namespace, readable) if is_tenant else readable
+            require(7, not forbidden, f"the certificate {name} can read {_some(forbidden)}")
+
+    # --- Promises 2 and 4: what a status says after its reconcile
+
+    def _check_status(self, key: Key) -> None:
+        raw = self._world.store.get(key.kind, key.name)
+        if raw is None:
+            return
+        if key.kind == "EtcdRestore":
+            self._note_first_reconcile(raw)
+        if is_terminating(raw) or self._world.operator.watches.is_faulty:
+            return
+        if key.kind == "EtcdCluster":
+            self._check_reported_loss(raw.get("status") or {})
+        checks = {
+            "EtcdCluster": self._check_ready_cluster,
+            "ApiServerBinding": self._check_ready_binding,
+            "EtcdBackup": self._check_ready_backup,
+            "EtcdRestore": self._check_ready_restore,
+            "EtcdMigration": self._check_ready_migration,
+        }
+        is_current = (raw.get("status") or {}).get("observedGeneration") == raw["metadata"]["generation"]
+        if is_current and is_ready(raw) and key.kind in checks:
+            checks[key.kind](raw)
+
+    def _note_first_reconcile(self, raw: Manifest) -> None:
+        restore = EtcdRestore.model_validate(raw)
+        intent = self._ledger.restores.get((restore.request_id, False))
+        if intent is not None and intent.needs_safety_snapshot is None:
+            is_available = self._world.leader(cluster_of(restore.metadata.name)) is not None
+            intent.needs_safety_snapshot = restore.spec.safety_snapshot and is_available
+
+    def _check_reported_loss(self, status: Manifest) -> None:
+        for member in status.get("members") or ():
+            claim = self._world.store.get("PersistentVolumeClaim", f"data-{member['name']}")
+            if claim and member.get("reason") in ("DataCorrupt", "DataMissing"):
+                directory = annotations(claim).get(DIRECTORY_ID_ANNOTATION, "")
+                volume = self._world.kubernetes.volume_of(member["name"]) or Volume()
+                in_use = (data for path, data in volume.directories.items() if path.rpartition("/")[2] == directory)
+                is_intact = any(data.log and not data.unreadable for data in in_use)
+                require(4, not is_intact, f"{member['name']} has intact data, but is reported as {member['reason']}")
+
+    def _check_ready_cluster(self, raw: Manifest) -> None:
+        name = raw["metadata"]["name"]
+        leader = self._world.leader(name)
+        require(2, leader and not leader.data.applied.alarms, f"{name} is Ready, but accepts no writes")
+
+    def _check_ready_binding(self, raw: Manifest) -> None:
+        tenant, spec = raw["metadata"]["name"], raw["spec"]
+        for instance in self._world.api_servers[tenant].instances.values():
+            if instance.etcd is None or "manual" in spec["target"]:
+                continue
+            is_bound = (
+                cluster_of(instance.etcd.name) == spec["clusterRef"]["name"] and instance.prefix == spec["prefix"]
+            )
+            require(2, is_bound, f"binding {tenant} is Ready, but its API server uses {instance.etcd.name}")
+            lost = self._ledger.of_tenant[tenant] - instance.etcd.data.keys
+            require(2, not lost, f"binding {tenant} is Ready, but its API server lacks {_some(lost)}")
+
+    def _check_ready_backup(self, raw: Manifest) -> None:
+        name = raw["metadata"]["name"]
+        requested = self._ledger.backup_requests.pop(raw["metadata"]["uid"], None)
+        if requested is not None:
+            stored = self._world.bucket.backups.get(name)
+            require(2, stored, f"backup {name} is Ready, but is not in the store")
+            assert stored is not None
+            missing = (requested & self._ledger.of_cluster[cluster_of(name)]) - stored.keys
+            require(2, not missing or not stored.manifest.confirmed, f"backup {name} is Ready without {_some(missing)}")
+
+    def _check_ready_restore(self, raw: Manifest) -> None:
+        restore = EtcdRestore.model_validate(raw)
+        intent = self._ledger.restores.get((restore.request_id, False))
+        if intent is not None and restore.spec.cluster_ref and not restore.spec.rollback:
+            require(2, intent.has_run, f"restore {restore.metadata.name} is Ready, but did not run")
+
+    def _check_ready_migration(self, raw: Manifest) -> None:
+        is_copied = any(request and request.for_migration for request in self._staged_for.values())
+        require(2, is_copied and self._world.source.fences, "the migration is Ready, but has not switched")
+
+
+def _can_replace(successor: StoredBackup, backup: StoredBackup) -> bool:
+    is_related = successor.manifest.cluster_id == backup.manifest.cluster_id or bool(successor.keys & backup.keys)
+    has_collapsed = len(successor.keys) < MIN_KEY_FRACTION * len(backup.keys)
+    return successor.serial > backup.serial and is_related and not has_collapsed
+
+
+def _keys_of_other_tenants(tenant: str, keys: Iterable[str]) -> set[str]:
+    markers = [f"/{other}-" for other in TENANTS if other != tenant]
+    return {key for key in keys if any(marker in key for marker in markers)}
+
+
+def _some(keys: Set[str]) -> str:
+    return f"{len(keys)} keys, such as {min(keys)}" if keys else "no keys"

@@ -1,0 +1,32 @@
+"""The entry point of the whole-product simulator."""
+
+from etcd_operator.core.kube.views import KubeObject
+from model.simulator.product.faults import Faults
+from model.simulator.product.promises import Promises
+from model.simulator.product.user import SCHEDULE_MINUTES, User
+from model.simulator.product.world import ProductWorld
+
+
+class Simulation(ProductWorld):
+    """A world with a user and faults, in which every step checks the promises."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.user = User(self)
+        self.faults = Faults(self)
+        Promises(self)
+
+    def settle(self) -> None:
+        """Run until the operator is idle."""
+        assert self.run_until_idle(), f"the operator keeps writing {self.operator.kube.writes}:\n{self.describe()}"
+
+    def wait_for_scheduled_backups(self, runs: int) -> None:
+        for _ in range(runs):
+            self.step(60 * SCHEDULE_MINUTES)
+            self.run(5)
+
+    def phase(self, kind: str, name: str) -> str:
+        return str(self.status(kind, name).get("phase", ""))
+
+    def is_ready(self, kind: str, name: str) -> bool:
+        return KubeObject(self.store.get(kind, name) or {}).is_ready

@@ -1,0 +1,275 @@
+"""What people and their tools do to the `ProductWorld`. Each action records the consent that it gives in the ledger."""
+
+import base64
+import copy
+from collections.abc import Mapping
+from typing import Any, Literal
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.base import API_VERSION, ApiModel
+from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.etcd.auth import Action, AuthChange
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.pki.issuing import generate_ca
+from model.simulator.applied import DELETE_ALL
+from model.simulator.issuer import Issuer
+from model.simulator.migration_pods import SOURCE_URL
+from model.simulator.product.backup_store import IDENTITY_SUFFIX
+from model.simulator.product.ledger import RestoreIntent
+from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
+from model.simulator.store import Propagation
+from model.simulator.users import log_entry
+from support.encryption import KEY_FILE, RECIPIENT
+from support.fakes.issuers import hierarchy
+from support.manifests import is_terminating
+from support.merge_patch import merged
+
+ClientCA = Literal["Disabled", "Managed", "Provided", "Issuer", "ClusterIssuer"]
+STORE = {"s3": {"bucket": "etcd"}}
+MIGRATION = f"{MIGRATION_TARGET}-move"
+#: The minutes between two runs of a schedule.
+SCHEDULE_MINUTES = 30
+_MODELS: Mapping[str, type[ApiModel]] = {
+    model.__name__: model
+    for model in (EtcdCluster, EtcdBackup, EtcdBackupSchedule, EtcdRestore, ApiServerBinding, EtcdMigration)
+}
+
+
+class User:
+    """Acts through the API server and etcdctl. An action on an object that does not exist does nothing."""
+
+    def __init__(self, world: ProductWorld) -> None:
+        self._world = world
+        self._store = world.store
+        self._ledger = world.ledger
+        #: The spec that the user last applied or edited, by kind and name. It outlives the object, as in Git.
+        self.specs: dict[tuple[str, str], Manifest] = {}
+        #: The clusters that were deleted with `--cascade=orphan`.
+        self._orphaned: set[str] = set()
+
+    # --- Any kind
+
+    def create(self, kind: str, name: str, spec: Manifest, annotations: Mapping[str, str] | None = None) -> bool:
+        """Create an object with the defaults of its CRD. Return False if it exists or its namespace is terminating."""
+        namespace = name if name in TENANTS else CLUSTERS[cluster_of(name)]
+        if self._store.get(kind, name) or is_terminating(self._store.get("Namespace", namespace)):
+            return False
+        metadata = {"name": name, "namespace": namespace, "annotations": dict(annotations or {})}
+        created = self._store.create(
+            _with_defaults({"apiVersion": API_VERSION, "kind": kind, "metadata": metadata, "spec": spec})
+        )
+        self.specs[kind, name] = copy.deepcopy(created["spec"])
+        if kind == "EtcdCluster":
+            self._create_secrets(name)
+            self._orphaned.discard(name)
+        self._record_intent(created, is_new=True)
+        return True
+
+    def edit(self, kind: str, name: str, **patch: Any) -> None:
+        """Merge fields into an object's spec. None removes a field."""
+        if live := self._store.get(kind, name):
+            spec = _with_defaults({**live, "spec": merged(copy.deepcopy(live["spec"]), patch)})["spec"]
+            if spec != live["spec"]:
+                live["spec"] = spec
+                live["metadata"]["generation"] += 1
+                self.specs[kind, name] = copy.deepcopy(spec)
+                self._record_intent(self._store.touch(live), is_new=False)
+
+    def annotate(self, kind: str, name: str, annotation: str, value: str | None = "") -> None:
+        """Set an annotation, by default to a new value."""
+        if self._store.get(kind, name):
+            value = str(self._store.version) if value == "" else value
+            self._store.patch(kind, name, {"metadata": {"annotations": {annotation: value}}})
+
+    def delete(self, kind: str, name: str, propagation: Propagation = "Background") -> None:
+        if (live := self._store.get(kind, name)) and not is_terminating(live):
+            if kind == "EtcdCluster":
+                self._orphaned |= {name} if propagation == "Orphan" else set()
+                self._record_deletion_policy(live, is_deleted=True)
+            if kind == "EtcdBackup" and live["spec"].get("deletionPolicy") == "Delete":
+                self._ledger.deletable_backups.add(name)
+            self._store.delete(kind, name, propagation=propagation)
+
+    def remove_finalizers(self, kind: str, name: str) -> None:
+        """Force the end of a deletion that waits."""
+        if (live := self._store.get(kind, name)) and is_terminating(live):
+            self._store.patch(kind, name, {"metadata": {"finalizers": []}})
+
+    def apply_again(self, kind: str, name: str) -> None:
+        """Create a deleted object from its last spec, as a GitOps tool does."""
+        if (kind, name) in self.specs:
+            self.create(kind, name, self.specs[kind, name])
+
+    def delete_namespace(self, namespace: str) -> None:
+        for raw in self._store.contents(namespace):
+            if raw["kind"] == "EtcdBackup":
+                self.delete("EtcdBackup", raw["metadata"]["name"])
+        self._ledger.deletable_volumes |= {name for name in CLUSTERS if CLUSTERS[name] == namespace}
+        self._store.delete_namespace(namespace)
+
+    def _record_intent(self, raw: Manifest, *, is_new: bool) -> None:
+        name, cluster = raw["metadata"]["name"], cluster_of(raw["metadata"]["name"])
+        keys = frozenset(self._ledger.of_cluster[cluster])
+        match raw["kind"]:
+            case "EtcdCluster":
+                self._record_deletion_policy(raw, is_deleted=is_terminating(raw))
+            case "EtcdBackup" if is_new and not raw["metadata"]["annotations"]:
+                self._ledger.backup_requests[raw["metadata"]["uid"]] = keys
+            case "EtcdBackup" if raw["spec"]["deletionPolicy"] == "Retain":
+                self._ledger.deletable_backups.discard(name)
+            case "EtcdBackupSchedule":
+                keep_last = raw["spec"]["retention"]["keepLast"]
+                self._ledger.fewest_backups[cluster] = min(
+                    keep_last, self._ledger.fewest_backups.get(cluster, keep_last)
+                )
+            case "EtcdRestore":
+                restore = EtcdRestore.model_validate(raw)
+                uid = KubeObject(self._store.get("EtcdCluster", cluster) or {}).uid
+                intent = RestoreIntent(requested_at=self._world.now, cluster_uid=uid, keys=keys)
+                previous = self._ledger.restores.get((restore.request_id, restore.spec.rollback))
+                intent.has_run = not is_new and previous is not None and previous.has_run
+                self._ledger.restores[restore.request_id, restore.spec.rollback] = intent
+
+    def _record_deletion_policy(self, cluster: Manifest, *, is_deleted: bool) -> None:
+        name = cluster["metadata"]["name"]
+        self._ledger.deletable_volumes.discard(name)
+        if is_deleted and cluster["spec"]["storage"]["deletionPolicy"] == "Delete" and name not in self._orphaned:
+            self._ledger.deletable_volumes.add(name)
+
+    # --- EtcdClusters
+
+    def create_cluster(self, name: str, client_ca: ClientCA = "Disabled", **fields: Any) -> None:
+        """Create a cluster that both tenants may bind to. `fields` are merged into its spec."""
+        peer = {"mode": "Disabled" if client_ca == "Disabled" else "Managed"}
+        tls = {"peer": peer, "client": {**self.client_tls(name, client_ca), "rotationGracePeriod": "5s"}}
+        spec = {"members": 1, "tls": tls, "proxy": {"enabled": False}, "access": {"bindingNamespaces": list(TENANTS)}}
+        self.create("EtcdCluster", name, merged(spec, fields))
+
+    def client_tls(self, cluster: str, client_ca: ClientCA) -> Manifest:
+        """Return the fields of `spec.tls.client` that select a CA. Both clusters name the same ClusterIssuer."""
+        fields: Manifest = {"mode": client_ca, "secretRef": None, "issuerRef": None}
+        if client_ca == "Provided":
+            fields["secretRef"] = {"name": f"{cluster}-own-ca"}
+        elif client_ca in ("Issuer", "ClusterIssuer"):
+            issuer = cluster if client_ca == "Issuer" else "shared"
+            if issuer not in self._world.issuers:
+                self._world.issuers[issuer] = Issuer(hierarchy(self._world.now))
+            fields |= {"mode": "Issuer", "issuerRef": {"name": issuer, "kind": client_ca}}
+        return fields
+
+    def _create_secrets(self, cluster: str) -> None:
+        """Create the user's own Secrets, unless they exist."""
+        if self._store.get("Secret", f"{cluster}-own-ca") is None:
+            ca = generate_ca(cluster, self._world.now)
+            self._create_secret(f"{cluster}-own-ca", {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem})
+            self._create_secret(cluster + IDENTITY_SUFFIX, {"key.txt": KEY_FILE.encode()})
+
+    def _create_secret(self, name: str, data: Mapping[str, bytes]) -> None:
+        metadata = {"name": name, "namespace": CLUSTERS[cluster_of(name)]}
+        encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
+        if not is_terminating(self._store.get("Namespace", metadata["namespace"])):
+            self._store.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encoded})
+
+    def delete_claims(self, cluster: str) -> None:
+        """Delete the retained claims of a deleted cluster."""
+        if self._store.get("EtcdCluster", cluster) is None and self._store.get("StatefulSet", cluster) is None:
+            self._ledger.deletable_volumes.add(cluster)
+            for claim in self._world.claims(cluster):
+                self._store.delete(claim["kind"], claim["metadata"]["name"])
+
+    def recover(self, cluster: str, member: str) -> None:
+        """Request a quorum recovery. That is consent only during an outage."""
+        if not self._world.kubernetes.service_backends(cluster):
+            self._ledger.recoveries.add(cluster)
+        self.edit("EtcdCluster", cluster, recovery={"forceFrom": member})
+
+    # --- etcdctl
+
+    def fill(self, cluster: str, keys: int) -> None:
+        for _ in range(keys):
+            self._world.write(cluster)
+
+    def delete_all_keys(self, cluster: str) -> None:
+        if (leader := self._world.leader(cluster)) and self._world.etcd.passes_readiness(leader):
+            self._ledger.give_up(leader.data.keys)
+            self._world.etcd.append(leader, DELETE_ALL)
+
+    def add_root_user(self, cluster: str, name: str) -> None:
+        """Add an etcd user with the role root."""
+        leader = self._world.leader(cluster)
+        if leader and self._world.etcd.passes_readiness(leader) and name not in leader.data.applied.users.users:
+            for change in (AuthChange(Action.ADD_USER, name), AuthChange(Action.GRANT_ROLE, name, "root")):
+                self._world.etcd.append(leader, log_entry(change))
+
+    # --- Backups and restores
+
+    def back_up(self, name: str, *, encrypted: bool = False, **fields: Any) -> None:
+        self.create("EtcdBackup", name, {**_backup_spec(name, encrypted=encrypted), **fields})
+
+    def export_and_import(self, kind: str, name: str) -> None:
+        """Replace an object with a copy that has its annotations and no status, as Velero does."""
+        live = self._store.get(kind, name)
+        if live and not live["metadata"].get("finalizers") and live["metadata"].get("annotations"):
+            self._store.delete(kind, name)
+            exported = {
+                key: live["metadata"][key]
+                for key in ("name", "namespace", "labels", "annotations")
+                if key in live["metadata"]
+            }
+            self._store.create({"apiVersion": API_VERSION, "kind": kind, "metadata": exported, "spec": live["spec"]})
+
+    def schedule(self, cluster: str, keep_last: int, *, encrypted: bool = False) -> None:
+        name = f"{cluster}-auto"
+        spec = {"schedule": f"*/{SCHEDULE_MINUTES} * * * *", "retention": {"keepLast": keep_last}}
+        self.create("EtcdBackupSchedule", name, {**_backup_spec(name, encrypted=encrypted), **spec})
+
+    def restore(self, name: str, source: Manifest, **fields: Any) -> None:
+        """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""
+        cluster = cluster_of(name)
+        target = {} if "newCluster" in fields else {"clusterRef": {"name": cluster}}
+        stored = self._world.bucket.backups.values()
+        if any(backup.manifest.recipients and backup.manifest.cluster == cluster for backup in stored):
+            fields["decryption"] = {"identityRef": {"name": cluster + IDENTITY_SUFFIX}}
+        self.create("EtcdRestore", name, {**target, "from": source, **fields})
+
+    # --- Tenants
+
+    def bind(self, tenant: str, cluster: str, **fields: Any) -> None:
+        reference = {"name": cluster, "namespace": CLUSTERS[cluster]}
+        spec = {"clusterRef": reference, "prefix": f"/{tenant}", "target": {"deployment": {"name": tenant}}, **fields}
+        if self.create("ApiServerBinding", tenant, spec) and spec.get("acceptDifferentData"):
+            self._ledger.diverted.add(tenant)
+
+    def sync_api_server(self, tenant: str) -> None:
+        """Apply the tenant's Deployment from Git."""
+        api_server = self._world.api_servers[tenant]
+        if not is_terminating(self._store.get("Namespace", tenant)):
+            if api_server.deployment and api_server.git_config == "old etcd":
+                self._ledger.diverted.add(tenant)
+            api_server.sync_from_git()
+
+    def scale_api_server(self, tenant: str, replicas: int) -> None:
+        if self._world.api_servers[tenant].deployment:
+            self._store.patch("Deployment", tenant, {"spec": {"replicas": replicas}})
+
+    # --- Migrations
+
+    def create_migration(self) -> None:
+        self._create_secret(f"{MIGRATION}-tls", dict.fromkeys(("ca.crt", "tls.crt", "tls.key"), b"a"))
+        source = {"endpoints": [SOURCE_URL], "tlsRef": {"name": f"{MIGRATION}-tls"}}
+        self.create("EtcdMigration", MIGRATION, {"source": source, "clusterRef": {"name": MIGRATION_TARGET}})
+
+
+def _backup_spec(name: str, *, encrypted: bool) -> Manifest:
+    encryption = {"encryption": {"recipients": [RECIPIENT]}} if encrypted else {}
+    return {"clusterRef": {"name": cluster_of(name)}, "store": STORE, **encryption}
+
+
+def _with_defaults(raw: Manifest) -> Manifest:
+    parsed = _MODELS[raw["kind"]].model_validate({**raw, "status": {}})
+    return {**raw, "spec": parsed.model_dump(by_alias=True, exclude_none=True, mode="json")["spec"]}

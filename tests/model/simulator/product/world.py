@@ -1,0 +1,220 @@
+"""The whole product in one simulation: all six controllers, two EtcdClusters, a store, two tenants, and a source etcd.
+
+The store has one name space for each kind, so every object has a name that is unique across namespaces. The proxy and
+kubeadm targets are not simulated.
+"""
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+
+from etcd_operator.api.migration import MIGRATION_LABEL
+from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from model.simulator.etcd import Data, Etcd, Process, Volume
+from model.simulator.issuer import Issuer, answer_requests
+from model.simulator.kubernetes import Controllers
+from model.simulator.migration_pods import MigrationPods, Source
+from model.simulator.operator import Operator
+from model.simulator.product.api_servers import ApiServer
+from model.simulator.product.backup_store import ObjectStore
+from model.simulator.product.jobs import Jobs
+from model.simulator.product.ledger import Ledger
+from model.simulator.product.work_queue import WorkQueue
+from model.simulator.store import Store
+from support.manifests import is_terminating
+
+#: The namespace of each EtcdCluster. Only `b` is the target of a migration.
+CLUSTERS = {"a": "ns", "b": "ns-b"}
+MIGRATION_TARGET = "b"
+TENANTS = ("red", "blue")
+#: Clients write once in this many steps, which keeps the logs short.
+_STEPS_PER_WRITE = 2
+#: The length of each step while nothing happens. They add up to more than the operator's short grace periods.
+_IDLE_STEP_SECONDS = (1, 5, 11, 31)
+
+
+class NamespacedStore(Store):
+    """A store that refuses new objects in a namespace that is being deleted."""
+
+    def create(self, manifest: Manifest) -> Manifest:
+        if is_terminating(self.get("Namespace", manifest["metadata"].get("namespace", ""))):
+            details = {"causes": [{"reason": "NamespaceTerminating"}]}
+            raise Forbidden(
+                status=403, reason="Forbidden", message="the namespace is being terminated", details=details
+            )
+        return super().create(manifest)
+
+    def contents(self, namespace: str) -> list[Manifest]:
+        return [manifest for manifest in self.all() if manifest["metadata"].get("namespace") == namespace]
+
+    def delete_namespace(self, name: str) -> None:
+        namespace = self.get("Namespace", name)
+        assert namespace is not None
+        namespace["metadata"]["deletionTimestamp"] = timestamp(self.now)
+        namespace["status"] = {"phase": "Terminating"}
+        self.touch(namespace)
+        for manifest in self.contents(name):
+            self.delete(manifest["kind"], manifest["metadata"]["name"])
+
+    def create_namespaces(self) -> None:
+        """Create the missing namespaces, including those whose deletion has just finished."""
+        for name in (*CLUSTERS.values(), *TENANTS):
+            namespace = self.get("Namespace", name)
+            if namespace is not None and is_terminating(namespace) and not self.contents(name):
+                self.remove(namespace)
+            if self.get("Namespace", name) is None:
+                self.create({"kind": "Namespace", "metadata": {"name": name}, "status": {"phase": "Active"}})
+
+
+class ProductWorld:
+    """Runs the operator, Kubernetes, etcd and the clients in steps. `promises.Promises` checks each step."""
+
+    def __init__(self) -> None:
+        self.now = datetime(2026, 1, 1, tzinfo=UTC)
+        self.store = NamespacedStore(self._clock)
+        self.store.create_namespaces()
+        self.store.on_gone = self._release_volume
+        self.etcd = Etcd()
+        self.kubernetes = Controllers(self.store, self.etcd, self._clock)
+        self.bucket = ObjectStore(self.kubernetes.backups)
+        self.jobs = Jobs(self.store, self.etcd, self.bucket)
+        self.source = Source(values=["/source/0"])
+        self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)
+        self.kubernetes.sync_migration_pod = self.migration_pods.sync
+        self.issuers: dict[str, Issuer] = {}
+        self.api_servers = {
+            tenant: ApiServer(tenant, self.kubernetes, f"10.{number}.0.1") for number, tenant in enumerate(TENANTS, 1)
+        }
+        self.operator = Operator(self.store, self.etcd, self._clock, self._run_kubernetes)
+        self.queue = WorkQueue(self.operator, self.store)
+        self.is_operator_down = False
+        self.ledger = Ledger()
+        #: The clusters to which an application writes with the root certificate.
+        self.applications: set[str] = set()
+        #: Called whenever Kubernetes and etcd have run, and before the clients write.
+        self.observers: list[Callable[[], None]] = []
+        self.steps = 0
+
+    def close(self) -> None:
+        self.operator.close()
+        self.jobs.close()
+
+    def _clock(self) -> datetime:
+        return self.now
+
+    # --- Running
+
+    def step(self, seconds: float = 1.0) -> list[str]:
+        """Advance the clock, and run everything once. Return the operator's writes."""
+        self.now += timedelta(seconds=seconds)
+        self.steps += 1
+        self._run_kubernetes()
+        if self.steps % _STEPS_PER_WRITE == 0:
+            self._write()
+        return [] if self.is_operator_down else self.queue.run()
+
+    def run(self, steps: int, seconds: float = 1.0) -> None:
+        for _ in range(steps):
+            self.step(seconds)
+
+    def run_until(self, predicate: Callable[[], object], steps: int = 200) -> None:
+        for _ in range(steps):
+            if predicate():
+                return
+            self.step()
+        raise AssertionError(f"the expected state was not reached:\n{self.describe()}")
+
+    def run_until_idle(self, max_steps: int = 300) -> bool:
+        """Run until the operator has nothing to write for almost a minute. Return False if that takes too long."""
+        idle_steps = 0
+        for _ in range(max_steps):
+            idle_steps = 0 if self.step(_IDLE_STEP_SECONDS[idle_steps]) else idle_steps + 1
+            if idle_steps == len(_IDLE_STEP_SECONDS):
+                return True
+        return False
+
+    def _run_kubernetes(self) -> None:
+        self.store.create_namespaces()
+        self.kubernetes.run()
+        answer_requests(self.store, self.issuers)
+        for api_server in self.api_servers.values():
+            api_server.run()
+        for observer in self.observers:
+            observer()
+        self.jobs.run()
+
+    def _release_volume(self, manifest: Manifest) -> None:
+        if manifest["kind"] == "PersistentVolumeClaim":
+            name = manifest["spec"].get("volumeName", "")
+            self.kubernetes.nodes.volumes.pop(name, None)
+            self.store.delete("PersistentVolume", name)
+
+    # --- Clients
+
+    def _write(self) -> None:
+        for cluster in sorted(self.applications):
+            self.write(cluster)
+        for tenant, api_server in self.api_servers.items():
+            for instance in api_server.instances.values():
+                if instance.etcd and (key := self._put(instance.etcd, f"{instance.prefix}/{tenant}-")):
+                    self.ledger.of_tenant[tenant].add(key)
+        if not self.source.fences and self.store.all("EtcdMigration"):
+            self.source.values.append(f"/source/{len(self.source.values)}")
+
+    def write(self, cluster: str) -> bool:
+        """Write one key as the cluster's application, and return whether etcd acknowledged it."""
+        if self.store.get("Secret", f"{cluster}-client") is None:
+            return False
+        return any(self._put(process, "/app/") for process in self.kubernetes.service_backends(cluster))
+
+    def _put(self, process: Process, key_start: str) -> str:
+        """Write a new key. Return it if it was acknowledged, and otherwise ""."""
+        key = f"{key_start}{self.steps}.{len(self.ledger.acknowledged_at)}"
+        if not self.etcd.put(process, key):
+            return ""
+        self.ledger.acknowledged_at[key] = self.now
+        if (cluster := cluster_of(process.name)) in CLUSTERS:
+            self.ledger.of_cluster[cluster].add(key)
+        return key
+
+    # --- The true state
+
+    def members(self, cluster: str) -> list[Process]:
+        return [process for name, process in self.etcd.processes.items() if cluster_of(name) == cluster]
+
+    def leader(self, cluster: str) -> Process | None:
+        return next((process for process in self.members(cluster) if self.etcd.leader_of(process) is process), None)
+
+    def claims(self, cluster: str) -> list[Manifest]:
+        claims = self.store.all("PersistentVolumeClaim")
+        return [claim for claim in claims if claim["metadata"]["name"].startswith(f"data-{cluster}-")]
+
+    def data_of(self, claim: Manifest) -> list[Data]:
+        volume = self.kubernetes.nodes.volumes.get(claim["spec"].get("volumeName", ""), Volume())
+        return list(volume.directories.values())
+
+    def migration_helpers(self) -> list[Manifest]:
+        return [pod for pod in self.store.all("Pod") if MIGRATION_LABEL in pod["metadata"].get("labels", {})]
+
+    # --- What the operator reports
+
+    def status(self, kind: str, name: str) -> Manifest:
+        """Return an object's status, or an empty dict."""
+        return dict((self.store.get(kind, name) or {}).get("status") or {})
+
+    def describe(self) -> str:
+        """Return one line for each of the operator's objects, as `kubectl get` would."""
+        own = (raw for raw in self.store.all() if raw.get("apiVersion", "").startswith("externaletcd.io/"))
+        lines = []
+        for raw in own:
+            status, suffix = raw.get("status") or {}, " (terminating)" * is_terminating(raw)
+            lines.append(
+                f"{raw['kind']} {raw['metadata']['name']}{suffix}: {status.get('phase')}: {status.get('message')}"
+            )
+        return "\n".join(lines)
+
+
+def cluster_of(name: str) -> str:
+    """Return the cluster that the name of a pod or of another object starts with."""
+    return name.partition("-")[0]
