@@ -2,7 +2,8 @@
 
 The relevant entries are `version <major.minor>`, `downgrade <major.minor>`, `downgrade off`, `alarm <kind> <member>`,
 `disarm <kind> <member>`, `auth enable`, `auth disable`, `users <change>`, `fill <bytes>`, and `compact`, which frees
-those bytes. The entries `put <key>` and `delete-all` change the keys.
+those bytes. The entries `put <key>` and `delete-all` change the keys, and
+`renew <key>` writes a key with a lease, which no backup contains.
 """
 
 from collections.abc import Sequence

@@ -86,16 +86,32 @@ class ModelClient:
         return page.pairs[0].value if page.pairs else None
 
     async def range(self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, **_: float) -> Page:
-        """Read the latest keys. A key is the text of its `put` entry, and its value is empty."""
+        """Read the latest keys. A key is the text of its `put` or `renew` entry, and its value is empty."""
         self._gate.check()
         process = self._reach(endpoint)
         if not self._etcd.is_ready(process):
             raise EtcdError(ErrorKind.NO_LEADER, "no leader")
         data = process.data
         require_read_access(data.applied, endpoint, start.decode())
-        keys = sorted(key for key in map(str.encode, data.keys) if start <= key and (end == b"\0" or key < end))
+        renewals = (
+            (entry.removeprefix("renew "), index + data.revision_offset)
+            for index, (_, entry) in enumerate(data.log[: data.commit], 1)
+            if entry.startswith("renew ")
+        )
+        leases = {key.encode(): revision for key, revision in renewals}
+        keys = sorted(
+            key for key in (*map(str.encode, data.keys), *leases) if start <= key and (end == b"\0" or key < end)
+        )
         pairs = tuple(
-            KeyValue(key=key, value=b"", lease=0, create_revision=1, mod_revision=1, version=1) for key in keys[:limit]
+            KeyValue(
+                key=key,
+                value=b"",
+                lease=int(key in leases),
+                create_revision=1,
+                mod_revision=leases.get(key, 1),
+                version=1,
+            )
+            for key in keys[:limit]
         )
         return Page(pairs=pairs, more=len(keys) > limit, revision=data.revision)
 

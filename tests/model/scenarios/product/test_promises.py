@@ -26,6 +26,7 @@ def start_cluster(world: Simulation, client_ca: ClientCA = "Disabled", **fields:
 def start_api_server(world: Simulation, tenant: str = "red", **fields: Any) -> None:
     world.user.sync_api_server(tenant)
     world.user.bind(tenant, "a", **fields)
+    world.run_until(lambda: world.is_ready(BINDING, tenant))
     world.settle()
     assert world.phase(BINDING, tenant) == "Bound", world.describe()
     assert world.ledger.of_tenant[tenant]

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from etcd_operator.core.apiserver.leases import identity_lease_key
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
 from etcd_operator.core.kube.compare import digest
@@ -18,7 +19,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.auth import common_name
 from model.simulator.etcd import Process, Volume
 from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
-from support.manifests import is_ready, is_terminating, secret_data
+from support.manifests import annotations, is_ready, is_terminating, secret_data
 
 #: Where Git tells the API server to store its data. With "script", an entry point script names the old etcd and
 #: ignores the container's arguments.
@@ -26,6 +27,7 @@ GitConfig = Literal["no etcd", "old etcd", "script"]
 CONTAINER = "kube-apiserver"
 _SCRIPT = "/entrypoint.sh"
 _TEMPLATE_HASH = "pod-template-hash"
+_REVISION = "deployment.kubernetes.io/revision"
 
 
 @dataclass
@@ -74,6 +76,7 @@ class ApiServer:
             arguments.append(f"--etcd-servers={self._old_url}")
         command = [_SCRIPT if self.git_config == "script" else "kube-apiserver"]
         container = {"name": CONTAINER, "image": "kube-apiserver:v1.34.0", "command": command, "args": arguments}
+        container["readinessProbe"] = {"httpGet": {"path": "/readyz", "port": 6443}}
         labels = {"app": self.tenant}
         template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
         manifest = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": self._metadata(self.tenant)}
@@ -116,6 +119,7 @@ class ApiServer:
         if deployment is None or is_terminating(deployment):
             return
         template_hash = digest(deployment["spec"]["template"])
+        self._record_revision(deployment, template_hash)
         pods = [pod for pod in self.pods() if not is_terminating(pod)]
         current = next((pod for pod in pods if pod["metadata"]["labels"][_TEMPLATE_HASH] == template_hash), None)
         is_stopped = deployment["spec"]["replicas"] == 0
@@ -124,6 +128,24 @@ class ApiServer:
                 self._store.delete("Pod", pod["metadata"]["name"])
         if current is None and not is_stopped:
             self._create_pod(deployment, template_hash)
+
+    def _record_revision(self, deployment: Manifest, template_hash: str) -> None:
+        """Give the ReplicaSet of the current template the highest revision."""
+        generation, template = deployment["metadata"]["generation"], deployment["spec"]["template"]
+        if deployment.get("status", {}).get("observedGeneration") == generation:
+            return
+        deployment["status"] = {"observedGeneration": generation}
+        self._store.touch(deployment)
+        name = f"{self.tenant}-{template_hash}"
+        revisions = {
+            item["metadata"]["name"]: int(annotations(item)[_REVISION])
+            for item in self._store.all("ReplicaSet", {"app": self.tenant})
+        }
+        newest = max(revisions.values(), default=0)
+        if revisions.get(name) != newest:
+            metadata = self._metadata(name, app=self.tenant)
+            metadata |= {"annotations": {_REVISION: str(newest + 1)}, "ownerReferences": [owner_reference(deployment)]}
+            self._store.apply({"kind": "ReplicaSet", "metadata": metadata, "spec": {"template": template}})
 
     def _create_pod(self, deployment: Manifest, template_hash: str) -> None:
         self._pods_created += 1
@@ -149,17 +171,30 @@ class ApiServer:
         instance = self.instances[name]
         instance.certificate = (files or {}).get("tls.crt", instance.certificate)
         instance.etcd = self._connect(instance)
-        self._report(pod, ready=instance.etcd is not None)
+        self._report(pod, instance)
 
-    def _report(self, pod: Manifest, *, ready: bool) -> None:
+    def renew_leases(self) -> None:
+        etcd = self._kubernetes.etcd
+        for name, instance in self.instances.items():
+            leader = etcd.leader_of(instance.etcd) if instance.etcd else None
+            if leader and not leader.data.applied.alarms:
+                etcd.append(leader, f"renew {identity_lease_key(instance.prefix, name).decode()}")
+
+    def _report(self, pod: Manifest, instance: Instance) -> None:
+        """Update the pod's status. Without --etcd-servers, the program exits at once."""
+        ready = instance.etcd is not None
         if pod["status"]["phase"] == "Running" and is_ready(pod) == ready:
             return
         now = timestamp(self._store.now)
-        container = {"name": CONTAINER, "ready": ready, "state": {"running": {"startedAt": pod["status"]["startTime"]}}}
+        started = {"startedAt": pod["status"]["startTime"]}
+        exited = {**started, "finishedAt": started["startedAt"], "exitCode": 1}
+        state = {"running": started} if "etcd-servers" in instance.flags else {"terminated": exited}
+        container = {"name": CONTAINER, "ready": ready, "state": state}
+        changed_at = now if ready or is_ready(pod) else started["startedAt"]
         pod["status"] |= {
             "phase": "Running",
             "podIP": f"{self._address}{pod['metadata']['name'].rpartition('pod')[2]}",
-            "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": now}],
+            "conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": changed_at}],
             "containerStatuses": [container],
         }
         self._store.touch(pod)

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, field
 
+from etcd_operator.core.kube.names import ACCEPT_DATA
 from model.simulator.product.api_servers import GitConfig
 from model.simulator.product.mishaps import MISHAPS
 from model.simulator.product.operations import CLIENT_CAS, NEWER, OLDER, OPERATIONS, Scene, bind_tenant, choose_backup
@@ -19,6 +20,7 @@ from model.simulator.product.world import MIGRATION_TARGET
 from support.manifests import is_terminating
 
 MAX_EPISODES = 3
+CONSENT = "the user accepts a loss"
 #: How long an episode continues before its faults end, and how long the second operation waits for the first.
 _FAULT_STEPS, _ACTIVATION_STEPS = 25, 8
 _GIT_CONFIGS: tuple[GitConfig, ...] = ("no etcd", "no etcd", "old etcd", "old etcd", "script")
@@ -173,6 +175,22 @@ class History:
             world.settle()
         if world.store.get("EtcdCluster", scene.cluster) is None:
             self._create_again(scene)
+            world.settle()
+        if scene.chance(0.7):
+            self._give_consent(scene)
+
+    def _give_consent(self, scene: Scene) -> None:
+        """Accept the losses that the statuses ask about."""
+        world, version = self._world, self._world.store.version
+        for tenant in scene.names("ApiServerBinding"):
+            world.user.acknowledge_stray_writes(tenant)
+        if world.status("EtcdBackupSchedule", f"{scene.cluster}-auto").get("heldBackups"):
+            world.user.accept_last_backup(scene.cluster)
+        if ACCEPT_DATA in world.describe():
+            world.user.accept_other_data(scene.cluster)
+        if world.store.version != version:
+            self._note("give consent")
+            self.coverage.features.add(CONSENT)
             world.settle()
 
     def _create_again(self, scene: Scene) -> None:

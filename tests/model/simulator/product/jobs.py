@@ -133,7 +133,13 @@ class Jobs:
         data, applied = process.data, process.data.applied
         entries = live_puts(data.log[: data.commit])
         content = Backup(
-            entries, data.revision, applied.auth_enabled, applied.users, alarms=applied.alarms, version=process.version
+            entries,
+            data.revision,
+            applied.auth_enabled,
+            applied.users,
+            alarms=applied.alarms,
+            version=process.version,
+            cluster_id=cluster_id,
         )
         file = self._bucket.encode_snapshot(content)
         return SnapshotSource(

@@ -34,6 +34,8 @@ class Ledger:
 
     #: When each key was acknowledged. Every write has a new key.
     acknowledged_at: dict[str, datetime] = field(default_factory=dict)
+    #: All keys that an EtcdCluster with this name ever acknowledged.
+    written_to: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: The keys that an EtcdCluster with this name must serve, and those that a tenant's API server must see.
     of_cluster: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     of_tenant: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
@@ -51,8 +53,10 @@ class Ledger:
     released_backups: set[int] = field(default_factory=set)
     #: By cluster, the lowest `keepLast` that its schedule ever had.
     fewest_backups: dict[str, int] = field(default_factory=dict)
-    #: The tenants whose own tools pointed the API server elsewhere. The operator can only report the lost writes.
-    diverted: set[str] = field(default_factory=set)
+    #: The tenants whose API server has used an EtcdCluster.
+    bound_tenants: set[str] = field(default_factory=set)
+    #: The tenants who give up what their API server wrote to its old etcd. The consent ends with the next Git sync.
+    leaving_old_etcd: set[str] = field(default_factory=set)
 
     def give_up(self, keys: Set[str]) -> None:
         """Record the user's consent to lose these keys."""

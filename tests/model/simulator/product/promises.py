@@ -81,12 +81,22 @@ class Promises:
                 return
 
     def _check_api_server(self, api_server: ApiServer, instance: Instance) -> None:
-        if instance.etcd is None:
+        """Check an API server that uses an EtcdCluster.
+
+        The operator cannot keep the tenant's own tools from sending a bound API server to its old etcd. Promise 2
+        covers the writes that are lost that way.
+        """
+        if instance.etcd is None or instance.etcd is api_server.old_etcd:
             return
         tenant, keys = api_server.tenant, instance.etcd.data.keys
+        in_old_etcd = api_server.old_etcd.data.keys if api_server.old_etcd else frozenset()
+        if tenant in self._ledger.leaving_old_etcd:
+            self._ledger.of_tenant[tenant] -= in_old_etcd
         lost = self._ledger.of_tenant[tenant] - keys
-        is_excused = tenant in self._ledger.diverted
-        require(1, not lost or is_excused, f"the API server of {tenant} runs on data without {_some(lost)}")
+        if tenant in self._ledger.bound_tenants:
+            lost -= in_old_etcd
+        require(1, not lost, f"the API server of {tenant} runs on data without {_some(lost)}")
+        self._ledger.bound_tenants.add(tenant)
         foreign = _keys_of_other_tenants(tenant, (key for key in keys if key.startswith(f"{instance.prefix}/")))
         require(7, not foreign, f"the API server of {tenant} serves {_some(foreign)}")
 

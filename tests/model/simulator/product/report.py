@@ -13,12 +13,12 @@ from itertools import combinations
 
 import structlog
 
-from model.simulator.product.history import FEATURES, Coverage, run_history
+from model.simulator.product.history import CONSENT, FEATURES, Coverage, run_history
 from model.simulator.product.mishaps import MISHAPS
 from model.simulator.product.operations import OPERATIONS
 
-#: A feature or a pair is rare if it occurs in a smaller fraction of the histories. Each history chooses about two of the
-#: 153 pairs, so one in 75 is the most that all pairs can reach.
+#: A feature or a pair is rare if it occurs in a smaller fraction of the histories. Each history chooses about two of
+#: the 153 pairs, so one in 75 is the most that all pairs can reach.
 MIN_FEATURE_FRACTION, MIN_PAIR_FRACTION = 0.03, 0.005
 #: Fewer histories are too few to call anything rare.
 MIN_HISTORIES_FOR_RARITY = 1000
@@ -38,7 +38,7 @@ def _print_coverage(covered: Sequence[Coverage]) -> list[str]:
     """Print in how many histories each feature and each pair occurred. Return the rare ones."""
     features = Counter(name for coverage in covered for name in coverage.features)
     pairs = Counter(pair for coverage in covered for pair in coverage.pairs)
-    names = [*OPERATIONS, *FEATURES, *MISHAPS]
+    names = [*OPERATIONS, *FEATURES, *MISHAPS, CONSENT]
     for name in names:
         print(f"{features[name]:6} {name}")
     print(f"\n{'':19}" + "".join(f"{number:4}" for number in range(1, len(OPERATIONS))))

@@ -13,7 +13,7 @@ from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.auth import Action, AuthChange
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
@@ -110,6 +110,8 @@ class User:
             if raw["kind"] == "EtcdBackup":
                 self.delete("EtcdBackup", raw["metadata"]["name"])
         self._ledger.deletable_volumes |= {name for name in CLUSTERS if CLUSTERS[name] == namespace}
+        self._ledger.of_tenant.pop(namespace, None)
+        self._ledger.bound_tenants.discard(namespace)
         self._store.delete_namespace(namespace)
 
     def _record_intent(self, raw: Manifest, *, is_new: bool) -> None:
@@ -243,19 +245,39 @@ class User:
         reference = {"name": cluster, "namespace": CLUSTERS[cluster]}
         spec = {"clusterRef": reference, "prefix": f"/{tenant}", "target": {"deployment": {"name": tenant}}, **fields}
         if self.create("ApiServerBinding", tenant, spec) and spec.get("acceptDifferentData"):
-            self._ledger.diverted.add(tenant)
+            self._ledger.leaving_old_etcd.add(tenant)
 
     def sync_api_server(self, tenant: str) -> None:
         """Apply the tenant's Deployment from Git."""
         api_server = self._world.api_servers[tenant]
         if not is_terminating(self._store.get("Namespace", tenant)):
-            if api_server.deployment and api_server.git_config == "old etcd":
-                self._ledger.diverted.add(tenant)
+            if tenant in self._ledger.bound_tenants:
+                self._ledger.leaving_old_etcd.discard(tenant)
             api_server.sync_from_git()
 
     def scale_api_server(self, tenant: str, replicas: int) -> None:
         if self._world.api_servers[tenant].deployment:
             self._store.patch("Deployment", tenant, {"spec": {"replicas": replicas}})
+
+    # --- Consent that a status asks for
+
+    def acknowledge_stray_writes(self, tenant: str) -> None:
+        if incident := self._world.status("ApiServerBinding", tenant).get("strayWrites"):
+            self._ledger.leaving_old_etcd.add(tenant)
+            self.annotate("ApiServerBinding", tenant, ACKNOWLEDGE_STRAY_WRITES, incident["id"])
+
+    def accept_other_data(self, cluster: str) -> None:
+        """Give up what the tenants wrote to earlier EtcdClusters of this name."""
+        if live := self._store.get("EtcdCluster", cluster):
+            self._ledger.give_up(self._ledger.written_to[cluster] - self._ledger.of_cluster[cluster])
+            self.annotate("EtcdCluster", cluster, ACCEPT_DATA, live["metadata"]["uid"])
+
+    def accept_last_backup(self, cluster: str) -> None:
+        """Let a schedule's last backup take the place of all earlier ones."""
+        last = self._world.status("EtcdBackupSchedule", f"{cluster}-auto").get("lastBackup")
+        if last and (stored := self._world.bucket.backups.get(last["name"])):
+            self._ledger.released_backups |= set(range(stored.serial))
+            self.annotate("EtcdBackup", last["name"], ACCEPT_DATA, stored.manifest.cluster_id)
 
     # --- Migrations
 

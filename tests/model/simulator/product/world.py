@@ -156,6 +156,7 @@ class ProductWorld:
         for cluster in sorted(self.applications):
             self.write(cluster)
         for tenant, api_server in self.api_servers.items():
+            api_server.renew_leases()
             for instance in api_server.instances.values():
                 if instance.etcd and (key := self._put(instance.etcd, f"{instance.prefix}/{tenant}-")):
                     self.ledger.of_tenant[tenant].add(key)
@@ -176,6 +177,7 @@ class ProductWorld:
         self.ledger.acknowledged_at[key] = self.now
         if (cluster := cluster_of(process.name)) in CLUSTERS:
             self.ledger.of_cluster[cluster].add(key)
+            self.ledger.written_to[cluster].add(key)
         return key
 
     # --- The true state
