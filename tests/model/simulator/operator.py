@@ -143,6 +143,7 @@ class StoreKube:
     async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         if dry_run:
             self._admit(f"create {manifest['kind']}")
+            self._store.admit(manifest)
             return manifest
         return self._write_object(f"create {manifest['kind']}", lambda: self._store.create_new(manifest))
 

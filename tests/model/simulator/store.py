@@ -75,7 +75,14 @@ class Store:
             and wanted <= (manifest["metadata"].get("labels") or {}).items()
         ]
 
+    def admit(self, manifest: Manifest) -> None:
+        """Raise `Forbidden` for a new object in a namespace that is being deleted."""
+        if is_terminating(self.get("Namespace", manifest["metadata"].get("namespace", ""))):
+            details = {"causes": [{"reason": "NamespaceTerminating"}]}
+            raise Forbidden(status=403, reason="Forbidden", message="the namespace is terminating", details=details)
+
     def create(self, manifest: Manifest) -> Manifest:
+        self.admit(manifest)
         stored = copy.deepcopy(manifest)
         if stored["kind"] == "Secret":
             stored["metadata"].setdefault("namespace", "ns")

@@ -13,7 +13,7 @@ from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.auth import Action, AuthChange
-from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, Manifest
+from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, CLUSTER_LABEL, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
@@ -178,11 +178,11 @@ class User:
             self._store.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encoded})
 
     def delete_claims(self, cluster: str) -> None:
-        """Delete the retained claims of a deleted cluster."""
-        if self._store.get("EtcdCluster", cluster) is None and self._store.get("StatefulSet", cluster) is None:
+        """Delete the claims of a deleted cluster, and whatever else it has left behind."""
+        if self._store.get("EtcdCluster", cluster) is None:
             self._ledger.deletable_volumes.add(cluster)
-            for claim in self._world.claims(cluster):
-                self._store.delete(claim["kind"], claim["metadata"]["name"])
+            for raw in self._store.all(labels={CLUSTER_LABEL: cluster}):
+                self._store.delete(raw["kind"], raw["metadata"]["name"])
 
     def recover(self, cluster: str, member: str) -> None:
         """Request a quorum recovery. That is consent only during an outage."""

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
 from etcd_operator.api.migration import MIGRATION_LABEL
-from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.etcd import Data, Etcd, Process, Volume
@@ -35,15 +34,7 @@ _IDLE_STEP_SECONDS = (1, 5, 11, 31)
 
 
 class NamespacedStore(Store):
-    """A store that refuses new objects in a namespace that is being deleted."""
-
-    def create(self, manifest: Manifest) -> Manifest:
-        if is_terminating(self.get("Namespace", manifest["metadata"].get("namespace", ""))):
-            details = {"causes": [{"reason": "NamespaceTerminating"}]}
-            raise Forbidden(
-                status=403, reason="Forbidden", message="the namespace is being terminated", details=details
-            )
-        return super().create(manifest)
+    """A store with the namespace controller."""
 
     def contents(self, namespace: str) -> list[Manifest]:
         return [manifest for manifest in self.all() if manifest["metadata"].get("namespace") == namespace]
