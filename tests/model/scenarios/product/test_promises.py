@@ -106,10 +106,11 @@ def test_aborted_migration_lifts_its_fence_although_the_operator_clock_is_ahead(
     assert not world.source.fences
 
 
-def test_deleting_the_namespace_of_a_migration_finishes(world: Simulation) -> None:
+def test_deleting_the_namespace_of_a_migration_lifts_its_fence(world: Simulation) -> None:
     fenced_migration(world)
     world.user.delete_namespace("ns-b")
     world.settle()
+    assert not world.source.fences
     assert not world.store.contents("ns-b")
 
 

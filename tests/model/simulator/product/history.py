@@ -14,8 +14,9 @@ from etcd_operator.core.kube.names import ACCEPT_DATA
 from model.simulator.product.api_servers import GitConfig
 from model.simulator.product.mishaps import MISHAPS
 from model.simulator.product.operations import CLIENT_CAS, NEWER, OLDER, OPERATIONS, Scene, bind_tenant, choose_backup
+from model.simulator.product.promises import require
 from model.simulator.product.simulation import Simulation
-from model.simulator.product.user import MIGRATION, ClientCA
+from model.simulator.product.user import ClientCA
 from model.simulator.product.world import MIGRATION_TARGET
 from support.manifests import is_terminating
 
@@ -206,10 +207,11 @@ class History:
         return {"store": {"s3": {"bucket": "etcd"}}, "name": list(self._world.bucket.backups)[-1]}
 
     def _check_end(self) -> None:
-        """Without faults, no namespace stays terminating, and an aborted migration leaves no fence."""
+        """Without faults, no namespace stays terminating, and no source stays fenced without a way out."""
         world = self._world
         assert not any(map(is_terminating, world.store.all("Namespace"))), "a namespace cannot be deleted"
-        assert world.phase("EtcdMigration", MIGRATION) != "Aborted" or not world.source.fences
+        has_record = any(raw["metadata"]["name"].startswith("etcd-fence-") for raw in world.store.all("Secret"))
+        require(1, not world.source.fences or world.ledger.has_migrated or has_record, "the source was left fenced")
 
     def _record_features(self) -> None:
         predicates = FEATURES | {name: operation.is_active for name, operation in OPERATIONS.items()}

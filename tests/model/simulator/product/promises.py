@@ -125,6 +125,7 @@ class Promises:
         require(1, source.fences, "both the source and its copy accept writes")
         lost = {f"put {key}" for key in source.values} - leader.data.entries
         require(1, not lost, f"the copy was opened without {_some(lost)}")
+        self._ledger.has_migrated = True
 
     def _is_copy_of_source(self, data: Data) -> bool:
         request = self._staged_for.get(data.cluster_id)
@@ -138,7 +139,8 @@ class Promises:
                 staged = (data for claim in self._world.claims(cluster) for data in self._world.data_of(claim))
                 if any(data.cluster_id == cluster_id for data in staged):
                     requested = annotations(self._world.store.get("EtcdCluster", cluster))
-                    self._staged_for[cluster_id] = RestoreRequest.from_annotations(requested)
+                    is_recovery = self._world.status("EtcdCluster", cluster).get("phase") == "Recovering"
+                    self._staged_for[cluster_id] = None if is_recovery else RestoreRequest.from_annotations(requested)
 
     def _follow_cutover(self, cluster: str, data: Data) -> None:
         """When restored data starts to run, check the user's consent, and stop expecting the keys that it lacks."""
@@ -297,8 +299,7 @@ class Promises:
             require(2, intent.has_run, f"restore {restore.metadata.name} is Ready, but did not run")
 
     def _check_ready_migration(self, raw: Manifest) -> None:
-        is_copied = any(request and request.for_migration for request in self._staged_for.values())
-        require(2, is_copied and self._world.source.fences, "the migration is Ready, but has not switched")
+        require(2, self._ledger.has_migrated, "the migration is Ready, but has not switched")
 
 
 def _can_replace(successor: StoredBackup, backup: StoredBackup) -> bool:

@@ -14,6 +14,7 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, CLUSTER_LABEL, Manifest
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
@@ -77,8 +78,16 @@ class User:
             if spec != live["spec"]:
                 live["spec"] = spec
                 live["metadata"]["generation"] += 1
+                self._record_field_manager(live, patch)
                 self.specs[kind, name] = copy.deepcopy(spec)
                 self._record_intent(self._store.touch(live), is_new=False)
+
+    def _record_field_manager(self, live: Manifest, patch: Manifest) -> None:
+        """Date the change as the API server does if each top-level field has its own manager."""
+        manager, fields = ",".join(patch), {"f:spec": _field_set(patch)}
+        others = [entry for entry in live["metadata"].get("managedFields", ()) if entry["manager"] != manager]
+        entry = {"manager": manager, "time": timestamp(self._world.now), "fieldsV1": fields}
+        live["metadata"]["managedFields"] = [*others, entry]
 
     def annotate(self, kind: str, name: str, annotation: str, value: str | None = "") -> None:
         """Set an annotation, by default to a new value."""
@@ -285,6 +294,12 @@ class User:
         self._create_secret(f"{MIGRATION}-tls", dict.fromkeys(("ca.crt", "tls.crt", "tls.key"), b"a"))
         source = {"endpoints": [SOURCE_URL], "tlsRef": {"name": f"{MIGRATION}-tls"}}
         self.create("EtcdMigration", MIGRATION, {"source": source, "clusterRef": {"name": MIGRATION_TARGET}})
+
+
+def _field_set(patch: object) -> Manifest:
+    """Return the fields that a merge patch sets, in the format of `managedFields`."""
+    fields = patch if isinstance(patch, dict) else {}
+    return {f"f:{name}": _field_set(value) for name, value in fields.items() if value is not None}
 
 
 def _backup_spec(name: str, *, encrypted: bool) -> Manifest:

@@ -6,6 +6,7 @@ kubeadm targets are not simulated.
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from etcd_operator.api.migration import MIGRATION_LABEL
 from etcd_operator.core.kube.names import Manifest
@@ -13,7 +14,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.etcd import Data, Etcd, Process, Volume
 from model.simulator.issuer import Issuer, answer_requests
 from model.simulator.kubernetes import Controllers
-from model.simulator.migration_pods import MigrationPods, Source
+from model.simulator.migration_pods import ClientWithSource, MigrationPods, Source
 from model.simulator.operator import Operator
 from model.simulator.product.api_servers import ApiServer
 from model.simulator.product.backup_store import ObjectStore
@@ -78,6 +79,8 @@ class ProductWorld:
             tenant: ApiServer(tenant, self.kubernetes, f"10.{number}.0.1") for number, tenant in enumerate(TENANTS, 1)
         }
         self.operator = Operator(self.store, self.etcd, self._clock, self._run_kubernetes)
+        self.operator.new_etcd_client = partial(ClientWithSource, self.source)
+        self.operator.restart()
         self.queue = WorkQueue(self.operator, self.store)
         self.is_operator_down = False
         self.ledger = Ledger()
