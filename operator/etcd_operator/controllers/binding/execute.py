@@ -73,6 +73,9 @@ class Executor:
         return True
 
     async def record_served_data(self, served: ServedData) -> None:
+        """Write the record. The copy comes first, because the binding reads only the original."""
+        if copy := served.to_copy():
+            await self._kube.apply(copy)
         await self._kube.apply(served.to_config_map())
 
     async def patch_record(self, observed: Observation, patch: Manifest) -> None:

@@ -5,7 +5,8 @@ reconnect by themselves. The record lets both controllers recognize that it has 
 not configure the API server, and the EtcdCluster does not start.
 
 The record is a ConfigMap without an owner, because the API server outlives both objects. It is in the binding's
-namespace, so it survives the EtcdCluster's namespace, and counts only while the EtcdCluster allows that namespace.
+namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so it counts only while the EtcdCluster
+allows that namespace. Otherwise, a copy in the EtcdCluster's own namespace counts.
 """
 
 import hashlib
@@ -88,9 +89,11 @@ class ServedData:
         def value(key: str) -> str:
             return str(data.get(key, ""))[:_MAX_VALUE_CHARS]
 
+        cluster = (config_map.labels.get(CLIENT_NAMESPACE, ""), config_map.labels.get(CLIENT_CLUSTER, ""))
+        may_be_copy = config_map.namespace == cluster[0]
         api_server = ApiServer(
-            namespace=config_map.namespace,
-            cluster=(config_map.labels.get(CLIENT_NAMESPACE, ""), config_map.labels.get(CLIENT_CLUSTER, "")),
+            namespace=value("namespace") if may_be_copy and "namespace" in data else config_map.namespace,
+            cluster=cluster,
             kind=value("targetKind"),
             name=value("targetName"),
             container=value("container"),
@@ -124,6 +127,15 @@ class ServedData:
                 "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
             },
         }
+
+    def to_copy(self) -> Manifest | None:
+        """Return the ConfigMap for the EtcdCluster's namespace, or None if the API server is in that namespace."""
+        api_server, original = self.api_server, self.to_config_map()
+        if api_server.namespace == api_server.cluster[0]:
+            return None
+        location = {"name": f"{api_server.record_name}-copy", "namespace": api_server.cluster[0]}
+        data = original["data"] | {"namespace": api_server.namespace}
+        return {**original, "metadata": original["metadata"] | location, "data": data}
 
     def is_ancestor_of(self, lineage: Set[str]) -> bool:
         """Whether data with this lineage (see `core.backup.lineage`) descends from the served data."""

@@ -69,6 +69,17 @@ def test_api_server_does_not_follow_a_recreated_cluster(
     assert not world.is_ready(BINDING, "red")
 
 
+def test_api_server_does_not_follow_a_recreated_cluster_that_omits_its_namespace(world: Simulation) -> None:
+    start_cluster(world, "Provided")
+    start_api_server(world)
+    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
+    recreate_cluster(world)
+    assert world.phase(CLUSTER, "a") == "Blocked"
+    world.user.accept_other_data("a")
+    world.settle()
+    assert world.is_ready(CLUSTER, "a")
+
+
 @pytest.mark.parametrize("propagation", ["Background", "Foreground"])
 def test_cluster_serves_while_its_deletion_waits_for_a_binding(world: Simulation, propagation: Propagation) -> None:
     start_cluster(world, "Managed", members=3, storage=DELETE_VOLUMES)

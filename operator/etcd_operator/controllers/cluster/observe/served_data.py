@@ -33,7 +33,11 @@ async def read_api_server_uses(
     bindings = await cache.list_bindings(namespaces, (names.namespace, names.name), refresh=refresh)
     copies = filter(None, map(ServedData.from_status, bindings.items))
     records = {served.api_server: served for served in copies}
-    records |= {served.api_server: served for listed in lists for served in listed or ()}
+    for namespace, listed in zip(namespaces, lists, strict=True):
+        for served in listed or ():
+            is_original = served.api_server.namespace == namespace
+            if is_original or served.api_server.namespace not in namespaces:
+                records[served.api_server] = served
     bound = set(map(ApiServer.of, bindings.items))
     unknown_bindings = bindings.oversized | bindings.forbidden
     uses = [
@@ -57,7 +61,8 @@ async def _with_workload(kube: Kube, use: ApiServerUse) -> ApiServerUse:
     """Add the workload that a deleted binding has left behind."""
     api_server = use.served.api_server
     resource = _WORKLOAD_KINDS.get(api_server.kind)
-    if use.has_binding or resource is None or not _OBJECT_NAME.fullmatch(api_server.name):
+    is_valid = all(map(_OBJECT_NAME.fullmatch, (api_server.namespace, api_server.name)))
+    if use.has_binding or resource is None or not is_valid:
         return use
     try:
         raw = await kube.get(resource, api_server.namespace, api_server.name)
