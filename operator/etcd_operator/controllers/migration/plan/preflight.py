@@ -6,7 +6,7 @@ blocked), and once more when it starts. `controllers.migration` defines the othe
 """
 
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 from etcd_operator.api.binding import BindingMigration
@@ -33,7 +33,7 @@ from etcd_operator.core.helper.settings import settings_digest
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.timestamps import field_set_at, timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, SourceFacts, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -107,19 +107,12 @@ def start_cutover(observed: Observation) -> Plan:
         started_at=observed.at,
     )
     cleared = dict.fromkeys(("cutover_allowed", "fenced_at", "opened_at", "verification"))
-    requested_at = _cutover_requested_at(observed)
-    if requested_at and observed.at - requested_at > MAX_REQUEST_AGE:
+    requested_at = field_set_at(observed.migration.metadata, "spec", "cutover", now=observed.at)
+    if observed.at - requested_at > MAX_REQUEST_AGE:
         message = f"spec.cutover was set at {timestamp(requested_at)}, and the operator could not start in time."
         cause = Finding(reason=MigrationReason.DEADLINE_EXCEEDED, message=message)
         return enter("Aborting", attempt=attempt.model_copy(update={"abort": cause}), blockers=(), **cleared)
     return enter("Preparing", attempt=attempt, blockers=(), **cleared)
-
-
-def _cutover_requested_at(observed: Observation) -> datetime | None:
-    """Return the latest time at which `spec.cutover` can have changed, or None if the API server does not say."""
-    entries = observed.raw["metadata"].get("managedFields") or ()
-    owners = (entry for entry in entries if "f:cutover" in ((entry.get("fieldsV1") or {}).get("f:spec") or ()))
-    return min((datetime.fromisoformat(entry["time"]) for entry in owners if entry.get("time")), default=None)
 
 
 def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:
