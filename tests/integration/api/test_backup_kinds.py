@@ -12,7 +12,7 @@ import pytest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Invalid
-from etcd_operator.core.kube.timestamps import field_set_at
+from etcd_operator.core.kube.managed_fields import field_set_at
 from integration.kubectl import Kubectl, assert_rejected
 from support.encryption import IDENTITY, KEY_FILE, OTHER_RECIPIENT, RECIPIENT
 

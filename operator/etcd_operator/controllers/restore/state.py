@@ -19,8 +19,8 @@ from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import CREATED_BY_RESTORE, FINISHED_REQUEST, Manifest
-from etcd_operator.core.kube.timestamps import field_set_at
 from etcd_operator.core.problem import Problem
 
 #: Reasons of a running EtcdBackup that makes no progress. Starting is not one of them: the pod may be saving while its

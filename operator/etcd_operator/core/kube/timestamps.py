@@ -1,8 +1,6 @@
-"""Timestamps in metadata. The API server does not validate those in annotations, so they can have any value."""
+"""Timestamps in annotations. The API server does not validate them, so they can have any value."""
 
 from datetime import datetime
-
-from etcd_operator.api.base import ObjectMeta
 
 
 def timestamp(moment: datetime | None) -> str:
@@ -24,19 +22,3 @@ def timestamp_or(text: str | None, default: datetime) -> datetime:
         return parse_timestamp(text or "")
     except ValueError:
         return default
-
-
-def field_set_at(metadata: ObjectMeta, *path: str, now: datetime) -> datetime:
-    """Return the latest time at which a field can have received its value, on the API server's clock.
-
-    The time in a managedFields entry is that of the manager's last change to any field. It dates a change that was made
-    while the operator was down. Without an entry, the result is `now`, which must be the API server's time.
-    """
-    times = [now]
-    for entry in metadata.managed_fields:
-        fields = entry.get("fieldsV1")
-        for name in path:
-            fields = fields.get(f"f:{name}") if isinstance(fields, dict) else None
-        if fields is not None:
-            times.append(timestamp_or(entry.get("time"), now))
-    return min(times)

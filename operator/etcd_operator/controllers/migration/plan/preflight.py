@@ -33,7 +33,8 @@ from etcd_operator.core.helper.settings import settings_digest
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.timestamps import field_set_at, timestamp
+from etcd_operator.core.kube.managed_fields import field_set_at
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, SourceFacts, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason

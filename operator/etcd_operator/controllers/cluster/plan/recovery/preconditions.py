@@ -20,7 +20,8 @@ from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.etcd.model import MemberReport
-from etcd_operator.core.kube.timestamps import field_set_at, timestamp
+from etcd_operator.core.kube.managed_fields import field_set_at
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
 FORCE_FROM_FIELD, ACCEPT_DATA_LOSS_FIELD = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
