@@ -42,10 +42,10 @@ class FlagMember(MemberProcess):
     def peer_url(self) -> str:
         return f"http://127.0.0.1:{self.ports[1]}"
 
-    async def start(self) -> None:
+    async def start(self, wrapper: Sequence[str] = ()) -> None:
         with self.log.open("ab") as log:
             program = etcd_program(self.version)
-            self.process = await asyncio.create_subprocess_exec(program, *self.flags, stdout=log, stderr=log)
+            self.process = await asyncio.create_subprocess_exec(*wrapper, program, *self.flags, stdout=log, stderr=log)
 
 
 @dataclass(slots=True)

@@ -5,12 +5,14 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.core.kube.names import Manifest
 from model.simulator.product.promises import PUBLIC_PREFIX, READER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, ClientCA
 from model.simulator.store import Propagation
 
 CLUSTER, BINDING, BACKUP, RESTORE = "EtcdCluster", "ApiServerBinding", "EtcdBackup", "EtcdRestore"
+SCHEDULE = "EtcdBackupSchedule"
 DELETE_VOLUMES = {"deletionPolicy": "Delete"}
 ACCESS_CONTROL = {"enabled": True}
 
@@ -94,6 +96,44 @@ def test_cluster_serves_while_its_deletion_waits_for_a_binding(world: Simulation
     world.settle()
     assert world.store.get(CLUSTER, "a") is None
     assert not world.claims("a")
+
+
+@pytest.mark.parametrize("kind", ["Deployment", BINDING])
+def test_deletion_keeps_waiting_while_an_object_is_replaced(world: Simulation, kind: str) -> None:
+    start_cluster(world, "Managed", storage=DELETE_VOLUMES)
+    start_api_server(world)
+    world.user.delete(CLUSTER, "a")
+    world.settle()
+    world.user.delete(kind, "red")
+    if kind == BINDING:
+        world.user.apply_again(BINDING, "red")
+    world.run(6, seconds=10)
+    world.user.sync_api_server("red")
+    world.run_until(lambda: world.is_ready(BINDING, "red"), steps=40)
+    assert world.write("a")
+
+
+def test_tenant_leaves_one_object_in_the_namespace_of_the_cluster(world: Simulation) -> None:
+    start_cluster(world)
+    before = len(world.store.contents("ns"))
+    for prefix in ("/one", "/two", "/three"):
+        world.user.bind("red", "a", prefix=prefix, target={"manual": {}})
+        world.run_until(lambda: world.is_ready(BINDING, "red"))
+        world.user.delete(BINDING, "red")
+    world.user.delete_namespace("red")
+    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
+    world.settle()
+    assert len(world.store.contents("ns")) == before + 1
+    recreate_cluster(world)
+    assert world.is_ready(CLUSTER, "a")
+
+
+def test_deleting_the_target_aborts_a_cutover_although_the_deletion_waits(world: Simulation) -> None:
+    fenced_migration(world)
+    world.store.patch(CLUSTER, "b", {"metadata": {"finalizers": ["example.com/wait"]}})
+    world.user.delete(CLUSTER, "b")
+    world.run(30)
+    assert not world.source.fences
 
 
 def test_retain_keeps_the_claims_although_the_operator_never_saw_it(world: Simulation) -> None:
@@ -239,6 +279,44 @@ def test_backups_after_all_keys_were_deleted_expire_nothing(world: Simulation) -
     world.user.delete_all_keys("a")
     world.wait_for_scheduled_backups(3)
     assert real < set(world.bucket.backups)
+
+
+def restore_from_schedule(world: Simulation, name: str, source: Manifest | None = None) -> None:
+    world.user.restore(name, source or {"scheduleRef": {"name": "a-auto"}})
+    world.settle()
+    assert world.is_ready(RESTORE, name)
+    world.wait_for_scheduled_backups(2)
+
+
+def test_restore_ends_the_pause_after_all_keys_were_deleted(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.fill("a", 200)
+    world.user.schedule("a", keep_last=1)
+    world.wait_for_scheduled_backups(2)
+    (real,) = world.bucket.backups
+    world.user.delete_all_keys("a")
+    world.wait_for_scheduled_backups(1)
+    restore_from_schedule(world, "a-restore", {"backupRef": {"name": real}})
+    assert world.phase(SCHEDULE, "a-auto") == "Active"
+
+
+def test_schedule_restores_a_deleted_cluster_that_was_restored_before(world: Simulation) -> None:
+    start_cluster(world, storage=DELETE_VOLUMES)
+    world.user.fill("a", 200)
+    world.user.schedule("a", keep_last=2)
+    world.wait_for_scheduled_backups(2)
+    restore_from_schedule(world, "a-first")
+    world.user.delete(CLUSTER, "a")
+    world.settle()
+    world.user.restore_as_new_cluster("a-second", {"scheduleRef": {"name": "a-auto"}})
+    world.settle()
+    assert world.is_ready(RESTORE, "a-second")
+    world.wait_for_scheduled_backups(2)
+    restore_from_schedule(world, "a-third")
+    world.user.edit(RESTORE, "a-third", rollback=True)
+    world.settle()
+    world.wait_for_scheduled_backups(1)
+    assert world.phase(SCHEDULE, "a-auto") == "Active"
 
 
 # --- Promise 7: a refusal grants nothing

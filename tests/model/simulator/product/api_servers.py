@@ -75,7 +75,12 @@ class ApiServer:
         if self.git_config == "old etcd":
             arguments.append(f"--etcd-servers={self._old_url}")
         command = [_SCRIPT if self.git_config == "script" else "kube-apiserver"]
-        container = {"name": CONTAINER, "image": "kube-apiserver:v1.34.0", "command": command, "args": arguments}
+        container: Manifest = {
+            "name": CONTAINER,
+            "image": "kube-apiserver:v1.34.0",
+            "command": command,
+            "args": arguments,
+        }
         container["readinessProbe"] = {"httpGet": {"path": "/readyz", "port": 6443}}
         labels = {"app": self.tenant}
         template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}

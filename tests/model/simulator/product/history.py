@@ -16,7 +16,7 @@ from model.simulator.product.mishaps import MISHAPS
 from model.simulator.product.operations import CLIENT_CAS, NEWER, OLDER, OPERATIONS, Scene, bind_tenant, choose_backup
 from model.simulator.product.promises import require
 from model.simulator.product.simulation import Simulation
-from model.simulator.product.user import ClientCA
+from model.simulator.product.user import STORE, ClientCA
 from model.simulator.product.world import MIGRATION_TARGET
 from support.manifests import is_terminating
 
@@ -41,7 +41,7 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
     "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
     "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",
-    "a cluster from a backup": lambda scene: scene.spec.bootstrap.from_ and scene.status.get("bootstrap"),
+    "a cluster from a backup": lambda scene: scene.status.get("restore", {}).get("id") == "bootstrap",
     "a completed migration": lambda scene: scene.names("EtcdMigration", "Completed"),
     "an aborted migration": lambda scene: scene.names("EtcdMigration", "Aborted"),
 }
@@ -195,6 +195,10 @@ class History:
             world.settle()
 
     def _create_again(self, scene: Scene) -> None:
+        if scene.names("EtcdBackup", "Completed") and scene.chance(0.4):
+            self._note(f"restore {scene.cluster} as a new cluster")
+            self._world.user.restore_as_new_cluster(scene.new_name("restore"), choose_backup(scene))
+            return
         spec = {**self._world.user.specs["EtcdCluster", scene.cluster], "bootstrap": {}, "paused": False}
         spec["hibernation"] = "Disabled"
         if self._world.bucket.backups and scene.chance(0.7):
@@ -204,7 +208,7 @@ class History:
         self._world.user.create("EtcdCluster", scene.cluster, spec)
 
     def _newest_backup(self) -> dict[str, object]:
-        return {"store": {"s3": {"bucket": "etcd"}}, "name": list(self._world.bucket.backups)[-1]}
+        return {"store": STORE, "name": list(self._world.bucket.backups)[-1]}
 
     def _check_end(self) -> None:
         """Without faults, no namespace stays terminating, and no source stays fenced without a way out."""

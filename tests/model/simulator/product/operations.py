@@ -345,6 +345,7 @@ OPERATIONS: dict[str, Operation] = {
         is_active=lambda scene: scene.names("EtcdMigration", *CANCELABLE_PHASES, "Switching", "Aborting"),
     ),
     "deletion": Operation(
+        prepare=_have_backup,
         start=_delete_cluster,
         revert=lambda scene: scene.edit(storage={"deletionPolicy": "Retain"}),
         is_active=_is_being_deleted,

@@ -177,7 +177,8 @@ class Promises:
         intent.has_run = True
         if not lost:
             return
-        uid = KubeObject(self._world.store.get("EtcdCluster", cluster) or {}).uid
+        live = self._world.store.get("EtcdCluster", cluster)
+        uid = live["metadata"]["uid"] if live else intent.cluster_uid
         require(3, intent.cluster_uid in ("", uid) or lost & intent.keys, f"{request.id} ran on another {cluster}")
         late = {key for key in lost if self._ledger.acknowledged_at[key] - intent.requested_at > MAX_CONSENT_AGE}
         require(3, not late, f"{request.id} destroyed {_some(late)}, which were written days after the request")

@@ -15,7 +15,6 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, CLUSTER_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
 from model.simulator.issuer import Issuer
@@ -140,7 +139,7 @@ class User:
                 )
             case "EtcdRestore":
                 restore = EtcdRestore.model_validate(raw)
-                uid = KubeObject(self._store.get("EtcdCluster", cluster) or {}).uid
+                uid = (self._store.get("EtcdCluster", cluster) or {"metadata": {"uid": ""}})["metadata"]["uid"]
                 intent = RestoreIntent(requested_at=self._world.now, cluster_uid=uid, keys=keys)
                 previous = self._ledger.restores.get((restore.request_id, restore.spec.rollback))
                 intent.has_run = not is_new and previous is not None and previous.has_run
@@ -247,6 +246,17 @@ class User:
         if any(backup.manifest.recipients and backup.manifest.cluster == cluster for backup in stored):
             fields["decryption"] = {"identityRef": {"name": cluster + IDENTITY_SUFFIX}}
         self.create("EtcdRestore", name, {**target, "from": source, **fields})
+
+    def restore_as_new_cluster(self, name: str, source: Manifest) -> None:
+        """Let an EtcdRestore create a deleted cluster again, with its last spec."""
+        cluster = cluster_of(name)
+        last_spec = self.specs["EtcdCluster", cluster]
+        last_spec |= {"paused": False, "hibernation": "Disabled"}
+        self._create_secrets(cluster)
+        self._orphaned.discard(cluster)
+        self._ledger.deletable_volumes.discard(cluster)
+        spec = {field: value for field, value in last_spec.items() if field != "bootstrap"}
+        self.restore(name, source, newCluster={"name": cluster, "spec": spec})
 
     # --- Tenants
 
