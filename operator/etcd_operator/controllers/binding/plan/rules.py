@@ -58,7 +58,7 @@ def needs_comparison(observed: Observation) -> bool:
 
 def _check_cluster_exists(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Refuse a missing cluster. A deleted one waits for the bindings that it has, but accepts no new ones."""
-    is_accepted = bool(observed.binding.status.arguments)
+    is_accepted = bool(observed.binding.status.arguments or observed.served_data)
     if observed.cluster is not None and (is_accepted or not observed.cluster.metadata.deletion_timestamp):
         return None
     description = "was not found" if observed.cluster is None else "is being deleted"

@@ -25,8 +25,8 @@ from etcd_operator.controllers.cluster.state.records.cluster import is_owned, re
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
 from etcd_operator.core.kube.views import KubeObject
 
-_IN_USE_REASON = "An ApiServerBinding uses the cluster."
-_UNUSED_REASON = "No ApiServerBinding uses the cluster."
+_IN_USE_REASON = "Protecting the cluster's objects from deletion, because an ApiServerBinding uses them."
+_UNUSED_REASON = "Ending the protection of the cluster's objects, because no ApiServerBinding uses them."
 _IN_USE_NOTE = "This ConfigMap keeps the cluster's objects while an ApiServerBinding uses them. Do not delete it."
 
 

@@ -21,16 +21,19 @@ MARKER_UID_KEY = "uid"
 
 
 def is_accepted(binding: KubeObject, cluster: KubeObject) -> bool:
-    """Whether a binding from an allowed namespace has published arguments for this cluster's data.
+    """Whether the API server of a binding from an allowed namespace uses this cluster's data, or is about to.
 
-    A deleted binding counts until it has reverted its API server. One that refuses a recreated cluster does not count.
+    The binding counts even while it has a problem, and a deleted one until it has reverted its API server. One that
+    refuses a recreated cluster does not count.
     """
-    is_finalized = binding.is_terminating and n.BINDING_FINALIZER not in binding.metadata.get("finalizers", ())
-    if is_finalized or not binding.status.get("arguments"):
+    if binding.is_terminating and n.BINDING_FINALIZER not in binding.metadata.get("finalizers", ()):
         return False
-    served = ServedData.from_status(binding.raw)
-    cluster_id = (cluster.status.get("bootstrap") or {}).get("clusterID", "")
-    return served is None or served.is_ancestor_of(lineage(cluster_id, cluster.status.get("restoreHistory") or ()))
+    if served := ServedData.from_status(binding.raw):
+        cluster_id = (cluster.status.get("bootstrap") or {}).get("clusterID", "")
+        return served.is_ancestor_of(lineage(cluster_id, cluster.status.get("restoreHistory") or ()))
+    # A binding that was just applied again has no status yet, although its API server may be running.
+    is_undecided = cluster.is_terminating and "phase" not in binding.status
+    return is_undecided or bool(binding.status.get("arguments"))
 
 
 def orphan_witnesses(names: n.Names) -> list[tuple[str, str]]:
