@@ -118,7 +118,7 @@ class Observer:
     async def _with_cluster(self, observed: Observation) -> Observation:
         migration, phase = observed.migration, observed.status.phase
         cluster = await self._kube.get(ETCDCLUSTERS, migration.metadata.namespace, observed.cluster_name)
-        # A deleted cluster keeps running while a binding uses it. After the checks, only its absence counts.
+        # A deleted cluster keeps running while a binding uses it. A cutover must still open or empty it.
         if cluster is None or (KubeObject(cluster).is_terminating and phase in CHECK_PHASES):
             return observed
         observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))

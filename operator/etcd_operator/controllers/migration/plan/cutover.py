@@ -54,7 +54,7 @@ def enforce_deadline(observed: Observation, plan: Plan) -> Plan:
 
 def _find_target_change(observed: Observation) -> Problem | None:
     cluster, target, attempt = observed.cluster, observed.target, observed.attempt
-    if cluster is None or cluster.metadata.uid != attempt.target_uid:
+    if cluster is None or cluster.metadata.uid != attempt.target_uid or cluster.metadata.deletion_timestamp:
         cause = "was deleted"
     elif target and not observed.is_target_fenced:
         cause = "lost its fence, or someone else restored it"
