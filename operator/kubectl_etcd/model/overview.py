@@ -151,6 +151,9 @@ def next_steps(overview: Overview) -> list[NextStep]:
     steps += [("Inspect the migration", f"etcd migrate status {migration}") for migration in unfinished]
     if cluster.status.phase in _PHASES_IN_PROGRESS:
         steps.append(("Follow the progress", f"etcd status {name} --watch"))
+    elif Reason.UNEXPECTED_DATA in reasons and cluster.status.bootstrap is None:
+        steps.append(("Choose a backup of the API servers' data", f"etcd backups {name}"))
+        steps.append(("Set spec.bootstrap.from to that backup", f"edit etcdcluster {name}"))
     else:
         steps += _member_steps(overview)
     if Reason.FENCED in reasons and not overview.migrations:

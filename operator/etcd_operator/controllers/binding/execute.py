@@ -73,9 +73,9 @@ class Executor:
         return True
 
     async def record_served_data(self, served: ServedData) -> None:
-        """Write the record. The copy comes first, because the binding reads only the original."""
-        if copy := served.to_copy():
-            await self._kube.apply(copy)
+        """Write the record. The tenant marker comes first, because the binding reads only the record."""
+        if marker := served.to_tenant_marker():
+            await self._kube.apply(marker)
         await self._kube.apply(served.to_config_map())
 
     async def patch_record(self, observed: Observation, patch: Manifest) -> None:

@@ -5,8 +5,8 @@ reconnect by themselves. The record lets both controllers recognize that it has 
 not configure the API server, and the EtcdCluster does not start.
 
 The record is a ConfigMap without an owner, because the API server outlives both objects. It is in the binding's
-namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so it counts only while the EtcdCluster
-allows that namespace. Otherwise, a copy in the EtcdCluster's own namespace counts.
+namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so it counts only if the EtcdCluster
+allows that namespace, or did so earlier. A *tenant marker* in the EtcdCluster's own namespace shows the latter.
 """
 
 import hashlib
@@ -29,6 +29,7 @@ from etcd_operator.core.kube.views import KubeObject
 
 #: Limits a value from the ConfigMap, which users can edit, before it appears in a message or a status.
 _MAX_VALUE_CHARS = 256
+_TENANT_KEY = "tenantNamespace"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -89,11 +90,9 @@ class ServedData:
         def value(key: str) -> str:
             return str(data.get(key, ""))[:_MAX_VALUE_CHARS]
 
-        cluster = (config_map.labels.get(CLIENT_NAMESPACE, ""), config_map.labels.get(CLIENT_CLUSTER, ""))
-        may_be_copy = config_map.namespace == cluster[0]
         api_server = ApiServer(
-            namespace=value("namespace") if may_be_copy and "namespace" in data else config_map.namespace,
-            cluster=cluster,
+            namespace=config_map.namespace,
+            cluster=(config_map.labels.get(CLIENT_NAMESPACE, ""), config_map.labels.get(CLIENT_CLUSTER, "")),
             kind=value("targetKind"),
             name=value("targetName"),
             container=value("container"),
@@ -128,22 +127,28 @@ class ServedData:
             },
         }
 
-    def to_copy(self) -> Manifest | None:
-        """Return the ConfigMap for the EtcdCluster's namespace, or None if the API server is in that namespace."""
-        api_server, original = self.api_server, self.to_config_map()
-        if api_server.namespace == api_server.cluster[0]:
+    def to_tenant_marker(self) -> Manifest | None:
+        """Return the marker for the API server's namespace, or None if that is the EtcdCluster's own namespace."""
+        tenant, (namespace, cluster) = self.api_server.namespace, self.api_server.cluster
+        if tenant == namespace:
             return None
-        location = {"name": f"{api_server.record_name}-copy", "namespace": api_server.cluster[0]}
-        data = original["data"] | {"namespace": api_server.namespace}
-        return {**original, "metadata": original["metadata"] | location, "data": data}
+        labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(namespace, cluster)}
+        metadata = {"name": f"{cluster}.tenant.{tenant}", "namespace": namespace, "labels": labels}
+        return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {_TENANT_KEY: tenant}}
 
     def is_ancestor_of(self, lineage: Set[str]) -> bool:
         """Whether data with this lineage (see `core.backup.lineage`) descends from the served data."""
         return self.cluster_id in lineage or not self.former_cluster_ids.isdisjoint(lineage)
 
 
+def marked_tenant(config_map: KubeObject) -> str | None:
+    """Return the namespace that a tenant marker names, or None if the ConfigMap is a record."""
+    tenant: str | None = (config_map.raw.get("data") or {}).get(_TENANT_KEY)
+    return tenant
+
+
 def record_labels(namespace: str, cluster: str) -> dict[str, str]:
-    """Return the labels that select the records of an EtcdCluster."""
+    """Return the labels that select the records and tenant markers of an EtcdCluster."""
     return {CLIENT_CLUSTER: cluster, CLIENT_NAMESPACE: namespace}
 
 

@@ -11,7 +11,13 @@ from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, STATEFULSETS
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses
-from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, is_other_data_accepted, record_labels
+from etcd_operator.core.apiserver.served_data import (
+    ApiServer,
+    ServedData,
+    is_other_data_accepted,
+    marked_tenant,
+    record_labels,
+)
 from etcd_operator.core.kube.names import Names, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Workload
 
@@ -19,25 +25,27 @@ _WORKLOAD_KINDS = {"deployment": DEPLOYMENTS, "statefulSet": STATEFULSETS}
 _OBJECT_NAME = re.compile("[a-z0-9][a-z0-9.-]*")
 #: Each workload costs a request, and tenants can create records. Any further API server is assumed to be in use.
 MAX_WORKLOAD_READS = 32
+#: As many as `spec.access.bindingNamespaces` can list.
+MAX_FORMER_TENANTS = 256
 
 
 async def read_api_server_uses(
     kube: Kube, cache: WatchCache, watch_namespaces: Sequence[str], live: ObservedObjects, *, refresh: bool
 ) -> ApiServerUses:
-    """Read the records in the allowed namespaces, unless the cluster has started already. Raises `KubeError`."""
+    """Read the records of present and former tenants, unless the cluster has started already. Raises `KubeError`."""
     if live.cluster.status.bootstrap is not None or is_other_data_accepted(live.cluster):
         return ApiServerUses()
     names, namespaces = live.names, binding_namespaces(live.raw, watch_namespaces)
     reader = kube if refresh else cache
-    lists = await asyncio.gather(*(_list_records(reader, namespace, names) for namespace in namespaces))
+    lists = await _list_config_maps(reader, namespaces, names)
+    marked = {tenant for config_map in lists.get(names.namespace) or () if (tenant := marked_tenant(config_map))}
+    former_tenants = sorted(filter(_OBJECT_NAME.fullmatch, marked.difference(namespaces)))
+    lists |= await _list_config_maps(reader, former_tenants[:MAX_FORMER_TENANTS], names)
     bindings = await cache.list_bindings(namespaces, (names.namespace, names.name), refresh=refresh)
     copies = filter(None, map(ServedData.from_status, bindings.items))
     records = {served.api_server: served for served in copies}
-    for namespace, listed in zip(namespaces, lists, strict=True):
-        for served in listed or ():
-            is_original = served.api_server.namespace == namespace
-            if is_original or served.api_server.namespace not in namespaces:
-                records[served.api_server] = served
+    originals = (item for listed in lists.values() for item in listed or () if marked_tenant(item) is None)
+    records |= {served.api_server: served for served in map(ServedData.from_config_map, originals)}
     bound = set(map(ApiServer.of, bindings.items))
     unknown_bindings = bindings.oversized | bindings.forbidden
     uses = [
@@ -45,24 +53,31 @@ async def read_api_server_uses(
         for api_server, served in records.items()
     ]
     uses[:MAX_WORKLOAD_READS] = await asyncio.gather(*(_with_workload(kube, use) for use in uses[:MAX_WORKLOAD_READS]))
-    unreadable = tuple(namespace for namespace, listed in zip(namespaces, lists, strict=True) if listed is None)
+    # A former tenant's namespace does not count as unreadable. The operator's Role there may be gone for good.
+    unreadable = tuple(namespace for namespace in namespaces if lists[namespace] is None)
     return ApiServerUses(items=tuple(uses), unreadable_namespaces=unreadable)
 
 
-async def _list_records(reader: Reader, namespace: str, names: Names) -> list[ServedData] | None:
-    try:
-        config_maps = await reader.list(CONFIGMAPS, namespace, labels=record_labels(names.namespace, names.name))
-    except (Forbidden, TooLarge):
-        return None
-    return [ServedData.from_config_map(KubeObject(raw)) for raw in config_maps]
+async def _list_config_maps(
+    reader: Reader, namespaces: Sequence[str], names: Names
+) -> dict[str, list[KubeObject] | None]:
+    """Return the records and tenant markers by namespace. None means that a namespace cannot be read."""
+
+    async def list_in(namespace: str) -> list[KubeObject] | None:
+        try:
+            listed = await reader.list(CONFIGMAPS, namespace, labels=record_labels(names.namespace, names.name))
+        except (Forbidden, TooLarge):
+            return None
+        return [KubeObject(raw) for raw in listed]
+
+    return dict(zip(namespaces, await asyncio.gather(*map(list_in, namespaces)), strict=True))
 
 
 async def _with_workload(kube: Kube, use: ApiServerUse) -> ApiServerUse:
     """Add the workload that a deleted binding has left behind."""
     api_server = use.served.api_server
     resource = _WORKLOAD_KINDS.get(api_server.kind)
-    is_valid = all(map(_OBJECT_NAME.fullmatch, (api_server.namespace, api_server.name)))
-    if use.has_binding or resource is None or not is_valid:
+    if use.has_binding or resource is None or not _OBJECT_NAME.fullmatch(api_server.name):
         return use
     try:
         raw = await kube.get(resource, api_server.namespace, api_server.name)

@@ -63,7 +63,7 @@ def _describe_refusal(observed: Observation, state: str, is_continued: Callable[
     if not refused:
         return None
     cluster_ids = sorted({use.served.cluster_id for use in refused})
-    api_servers = sorted(_describe_api_server(use.served) for use in refused)
+    api_servers = sorted({_describe_api_server(use.served) for use in refused})
     return sentences(
         state,
         f"An earlier EtcdCluster with this name had the data of {list_names(api_servers, limit=3)}, in etcd cluster "
