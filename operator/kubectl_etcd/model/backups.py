@@ -41,7 +41,7 @@ def choose_latest(cluster: EtcdCluster, backups: Iterable[EtcdBackup]) -> EtcdBa
             f"EtcdCluster {name} has no backup for --latest. Use kubectl etcd backups to list all backups."
         )
     contents = [Contents.of(backup) for backup in series]
-    if held := compare_backups(contents, cluster.status).held:
+    if held := compare_backups(contents).held:
         raise CommandError(
             f"The latest backup of EtcdCluster {name} may lack the data of earlier ones. The candidates, oldest first, "
             f"are {describe_backups((*held, contents[-1]))}. Choose one with --from."

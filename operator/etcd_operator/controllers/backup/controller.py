@@ -23,11 +23,18 @@ from etcd_operator.controllers.backup.status import (
 )
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
+from etcd_operator.core.backup.restore_history import cluster_id_entries, format_history
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.helper.status import has_sidecars
 from etcd_operator.core.kube.conditions import transition_events
-from etcd_operator.core.kube.names import BACKUP_ID, INHERITED_SETTINGS, STORED_BACKUP_FINALIZER, Manifest
+from etcd_operator.core.kube.names import (
+    BACKUP_ID,
+    INHERITED_SETTINGS,
+    RESTORE_HISTORY,
+    STORED_BACKUP_FINALIZER,
+    Manifest,
+)
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Result
 
@@ -132,8 +139,7 @@ class EtcdBackupController(BaseController[Memory]):
             job = build_save_job(observed.backup, observed.cluster, image=observed.image)
             message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."
         await self._policies.apply(observed, job)
-        if observed.cluster and (inherited := inherited_settings_annotation(observed.cluster.spec)):
-            await ensure_annotation(self._kube, observed.raw, INHERITED_SETTINGS, inherited)
+        await self._record_cluster(observed)
         try:
             await self._kube.create(with_pull_secrets(job, self._pull_secrets))
         except (Forbidden, Invalid) as error:
@@ -141,6 +147,17 @@ class EtcdBackupController(BaseController[Memory]):
             return Problem(reason=BackupReason.JOB_REJECTED, message=message)
         self._events.emit(observed.raw, "Normal", "Started", message)
         return None
+
+    async def _record_cluster(self, observed: Observation) -> None:
+        """Copy to the EtcdBackup what must still be known after its EtcdCluster is gone."""
+        raw, cluster = observed.raw, observed.cluster
+        if cluster is None:
+            return
+        if inherited := inherited_settings_annotation(cluster.spec):
+            raw = await ensure_annotation(self._kube, raw, INHERITED_SETTINGS, inherited)
+        history = cluster_id_entries(cluster.status.restore_history or ())
+        if history and not is_recreated(observed.backup):
+            await ensure_annotation(self._kube, raw, RESTORE_HISTORY, format_history(history))
 
     async def _update_status(self, key: Key, observed: Observation, report: BackupReport) -> None:
         new_status = build_status(observed, report)

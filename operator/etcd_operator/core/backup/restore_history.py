@@ -53,6 +53,11 @@ def source_cluster_ids(history: Iterable[str]) -> frozenset[str]:
     return frozenset(entry.removesuffix(SOURCE_SUFFIX) for entry in history if entry.endswith(SOURCE_SUFFIX))
 
 
+def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
+    """Return the entries that name an etcd cluster ID instead of a request."""
+    return frozenset(entry for entry in history if entry.endswith((REPLACED_SUFFIX, SOURCE_SUFFIX)))
+
+
 def request_key(request: str, *, rollback: bool) -> str:
     """Return the history entry for a restore or for its rollback."""
     return f"{request}/rollback" if rollback else request

@@ -10,10 +10,8 @@ from dataclasses import dataclass
 from typing import Self
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.core.backup.lineage import cluster_lineage
-from etcd_operator.core.backup.restore_history import former_cluster_ids, source_cluster_ids
-from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.backup.restore_history import former_cluster_ids, source_cluster_ids, split_history
+from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
@@ -30,12 +28,28 @@ class Contents:
     keys: int | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
     is_accepted: bool = False
+    #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
+    history: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, backup: EtcdBackup) -> Self:
         cluster_id = backup.status.cluster_id or ""
         is_accepted = bool(cluster_id) and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id
-        return cls(name=backup.metadata.name, cluster_id=cluster_id, keys=backup.status.keys, is_accepted=is_accepted)
+        return cls(
+            name=backup.metadata.name,
+            cluster_id=cluster_id,
+            keys=backup.status.keys,
+            is_accepted=is_accepted,
+            history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
+        )
+
+    def continues(self, earlier: "Contents") -> bool:
+        """Return whether this backup's data is known to descend from that of the earlier backup."""
+        former_ids, source_ids = former_cluster_ids(self.history), source_cluster_ids(self.history)
+        if earlier.cluster_id in (self.cluster_id, *source_ids):
+            return True
+        foreign_sources = source_ids - former_ids - source_cluster_ids(earlier.history)
+        return earlier.cluster_id in former_ids and not foreign_sources
 
     def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
         """Return whether this backup is known to have less than `fraction` of the other's keys."""
@@ -54,15 +68,16 @@ class Succession:
     references: frozenset[str] = frozenset()
 
 
-def compare_backups(backups: Sequence[Contents], cluster: EtcdClusterStatus) -> Succession:
-    """Compare backups, which are sorted oldest first, with the last one. `cluster` is empty if it does not exist."""
+def compare_backups(backups: Sequence[Contents]) -> Succession:
+    """Compare backups, which are sorted oldest first, with the last one."""
     if not backups:
         return Succession()
     start = max((index for index, backup in enumerate(backups) if backup.is_accepted), default=0)
     series, latest = backups[start:], backups[-1]
-    related_ids = _related_cluster_ids(latest, cluster)
+    related_ids = _related_cluster_ids(series)
     # A restore undoes a collapse, so the backups of the cluster that it came from no longer show one.
-    continuous_ids = (related_ids - source_cluster_ids(cluster.restore_history or ())) | {latest.cluster_id}
+    restored_ids = source_cluster_ids(entry for backup in series for entry in backup.history)
+    continuous_ids = (related_ids - restored_ids) | {latest.cluster_id}
     references = {series[0].name} if series[0].is_accepted else set()
     # Without the largest backup, a collapse in several steps would expire its own evidence.
     largest = max(reversed(series), key=_key_count)
@@ -85,15 +100,13 @@ def describe_backups(backups: Iterable[Contents]) -> str:
     )
 
 
-def _related_cluster_ids(latest: Contents, cluster: EtcdClusterStatus) -> frozenset[str]:
-    """Return the IDs of the etcd clusters whose data is known to live on in the latest backup."""
-    history = cluster.restore_history or ()
-    former_ids, source_ids = former_cluster_ids(history), source_cluster_ids(history)
-    ancestors = cluster_lineage(cluster)
-    if source_ids - former_ids:
-        # A backup of another cluster was restored. The history has no order, so any former ID may predate that.
-        ancestors -= former_ids - source_ids
-    return ancestors if latest.cluster_id in ancestors else frozenset({latest.cluster_id})
+def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
+    """Return the IDs of the etcd clusters whose data is known to live on in the last backup."""
+    related = {series[-1].cluster_id: series[-1]}
+    for backup in reversed(series):
+        if backup.cluster_id not in related and any(later.continues(backup) for later in related.values()):
+            related[backup.cluster_id] = backup
+    return frozenset(related)
 
 
 def _find_held(

@@ -73,6 +73,7 @@ INHERITED_SETTINGS = f"{GROUP}/inherited-settings"
 EXTRA_LABELS = f"{GROUP}/extra-labels"
 EXTRA_ANNOTATIONS = f"{GROUP}/extra-annotations"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the restore history, see `restore_history`.
+#: On an EtcdBackup: the cluster IDs in that history when the backup was taken.
 RESTORE_HISTORY = f"{GROUP}/restore-history"
 #: On an EtcdCluster that an EtcdRestore created: the request ID of that EtcdRestore.
 CREATED_BY_RESTORE = f"{GROUP}/created-by-restore"

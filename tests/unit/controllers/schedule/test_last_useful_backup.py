@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
-from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, Manifest
+from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, RESTORE_HISTORY, Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key
 from support.fakes.context import make_context
@@ -29,7 +29,7 @@ class Scheduled(World):
         self.switch_data("e1")
 
     def switch_data(self, cluster_id: str, *history: str) -> None:
-        self.cluster_id = cluster_id
+        self.cluster_id, self.history = cluster_id, history
         bootstrap = {"clusterID": cluster_id, "id": "i"}
         status = {"clusterID": cluster_id, "bootstrap": bootstrap, "restoreHistory": list(history)}
         head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": "a"}}
@@ -40,6 +40,9 @@ class Scheduled(World):
         for keys in key_counts:
             self.reconcile(NOW + self.runs * HALF_AN_HOUR)
             self.runs += 1
+            for backup in self.retained():
+                if "phase" not in backup.get("status", {}):
+                    backup["metadata"].setdefault("annotations", {})[RESTORE_HISTORY] = ",".join(self.history)
             self.finish(**{"clusterID": self.cluster_id, "keys": keys, "revision": self.runs, **status})
             self.reconcile()
 

@@ -63,6 +63,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
     reasons = {condition.reason for condition in status.conditions}
     replaces = metadata.annotations.get(REPLACES_ANNOTATION, "").split(",")[:_MAX_REPLACED_BACKUPS]
     is_verified = status.phase == "Completed" and status.verified not in (None, "None")
+    contents = Contents.of(etcd_backup)
     return BackupRecord(
         name=metadata.name,
         uid=metadata.uid,
@@ -83,7 +84,8 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
         keys=status.keys,
-        accepted=Contents.of(etcd_backup).is_accepted,
+        accepted=contents.is_accepted,
+        history=contents.history,
         replaces=frozenset(filter(None, replaces)),
         deletion_policy=etcd_backup.spec.deletion_policy,
         finalizers=metadata.finalizers,

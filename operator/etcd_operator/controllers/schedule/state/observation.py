@@ -32,6 +32,7 @@ class BackupRecord:
         snapshot_bytes: Uncompressed size.
         keys: Number of keys, or None until the backup is stored.
         accepted: The user confirmed that this backup supersedes the earlier ones.
+        history: The restore history of the cluster when the backup was taken.
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
     """
@@ -55,6 +56,7 @@ class BackupRecord:
     snapshot_bytes: int = 0
     keys: int | None = None
     accepted: bool = False
+    history: frozenset[str] = frozenset()
     replaces: frozenset[str] = frozenset()
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
@@ -64,7 +66,9 @@ class BackupRecord:
 
     @property
     def contents(self) -> Contents:
-        return Contents(name=self.name, cluster_id=self.cluster_id, keys=self.keys, is_accepted=self.accepted)
+        return Contents(
+            name=self.name, cluster_id=self.cluster_id, keys=self.keys, is_accepted=self.accepted, history=self.history
+        )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -142,7 +146,7 @@ class Observation:
         recreated = [backup for backup in backups if backup.recreated]
         if recreated and not recreated[-1].completed:
             names.add(recreated[-1].name)
-        return compare_backups([backup.contents for backup in backups if backup.name in names], self.cluster)
+        return compare_backups([backup.contents for backup in backups if backup.name in names])
 
     @property
     def running_backups(self) -> tuple[BackupRecord, ...]:

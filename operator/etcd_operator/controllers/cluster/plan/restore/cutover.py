@@ -36,7 +36,6 @@ from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgr
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.lineage import lineage
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, SOURCE_SUFFIX
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube import names as n
@@ -182,7 +181,7 @@ def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
     """Return the entries that switching to the restored data adds to the restore history."""
     desired = state.desired
     entries = {restore.key}
-    if restore.source_cluster_id not in ("", *lineage(desired.cluster_id, desired.restore_history)):
+    if restore.source_cluster_id:
         entries.add(restore.source_cluster_id + SOURCE_SUFFIX)
     if desired.bootstrapped:
         return entries | {desired.cluster_id + REPLACED_SUFFIX}
