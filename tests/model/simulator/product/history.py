@@ -9,6 +9,7 @@ import random
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, field
+from itertools import permutations
 
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from model.simulator.product.api_servers import GitConfig
@@ -25,6 +26,8 @@ CONSENT = "the user accepts a loss"
 #: How long an episode continues before its faults end, and how long the second operation waits for the first.
 _FAULT_STEPS, _ACTIVATION_STEPS = 25, 8
 _GIT_CONFIGS: tuple[GitConfig, ...] = ("no etcd", "no etcd", "old etcd", "old etcd", "script")
+#: Consecutive seeds go through all ordered pairs, so that none is rare by chance.
+_PAIRS = random.Random(0).sample(list(permutations(OPERATIONS, 2)), len(OPERATIONS) * (len(OPERATIONS) - 1))
 
 #: States that show that a feature took effect, apart from the operations.
 FEATURES: dict[str, Callable[[Scene], object]] = {
@@ -66,7 +69,7 @@ def run_history(seed: int) -> Coverage:
     with closing(Simulation()) as world:
         history = History(world, random.Random(seed))
         try:
-            history.run()
+            history.run(_PAIRS[seed % len(_PAIRS)])
         except Exception as error:
             error.add_note("\n".join((f"History {seed}:", *history.log, world.describe())))
             raise
@@ -84,17 +87,22 @@ class History:
         self.coverage = Coverage()
         world.observers.append(self._record_features)
 
-    def run(self) -> None:
+    def run(self, first_pair: tuple[str, ...]) -> None:
         for api_server in self._world.api_servers.values():
             api_server.git_config = self._random.choice(_GIT_CONFIGS)
         others = [name for name in OPERATIONS if name != "migration"]
-        pairs = [self._random.sample(others, 2) for _ in range(self._random.randint(1, MAX_EPISODES))]
+        pairs = [
+            list(first_pair),
+            *(self._random.sample(others, 2) for _ in range(self._random.randrange(MAX_EPISODES))),
+        ]
         # A migration needs an empty cluster, so it comes first.
-        if self._random.random() < len(pairs) * 2 / len(OPERATIONS):
-            self._create_cluster(MIGRATION_TARGET, pairs[0], is_empty=True)
-            self._run_episode(self._scenes[MIGRATION_TARGET], self._random.sample(["migration", pairs.pop(0)[0]], 2))
+        if "migration" not in first_pair and len(pairs) > 1 and self._random.random() < 0.1:
+            pairs.insert(0, ["migration", pairs.pop()[0]])
+        if "migration" in pairs[0]:
+            self._create_cluster(MIGRATION_TARGET, [name for pair in pairs for name in pair], is_empty=True)
+            self._run_episode(self._scenes[MIGRATION_TARGET], pairs.pop(0))
             self._world.applications.add(MIGRATION_TARGET)
-        if not self._scenes or (pairs and self._random.random() < 0.6):
+        if not self._scenes or (pairs and self._random.random() < 0.7):
             self._create_cluster("a", [name for pair in pairs for name in pair], is_empty=False)
         for pair in pairs:
             self._run_episode(self._random.choice(list(self._scenes.values())), pair)
@@ -119,7 +127,7 @@ class History:
         self._scenes[name] = scene
         if not is_empty:
             self._world.applications.add(name)
-            for _ in range(self._random.choice([0, 1, 3])):
+            for _ in range(self._random.choice([0, 1, 2, 4])):
                 bind_tenant(scene)
         self._world.settle()
         self._world.user.fill(name, 0 if is_empty else self._random.choice([0, 150]))

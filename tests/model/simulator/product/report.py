@@ -19,7 +19,7 @@ from model.simulator.product.operations import OPERATIONS
 
 #: A feature or a pair is rare if it occurs in a smaller fraction of the histories. Each history chooses about two of
 #: the 153 pairs, so one in 75 is the most that all pairs can reach.
-MIN_FEATURE_FRACTION, MIN_PAIR_FRACTION = 0.03, 0.005
+MIN_FEATURE_FRACTION, MIN_PAIR_FRACTION = 0.02, 0.005
 #: Fewer histories are too few to call anything rare.
 MIN_HISTORIES_FOR_RARITY = 1000
 

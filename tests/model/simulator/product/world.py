@@ -71,7 +71,7 @@ class ProductWorld:
         self.kubernetes = Controllers(self.store, self.etcd, self._clock)
         self.bucket = ObjectStore(self.kubernetes.backups)
         self.jobs = Jobs(self.store, self.etcd, self.bucket)
-        self.source = Source(values=["/source/0"])
+        self.source = Source(version="3.6.16", values=["/source/0"])
         self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)
         self.kubernetes.sync_migration_pod = self.migration_pods.sync
         self.issuers: dict[str, Issuer] = {}
