@@ -132,7 +132,19 @@ def generated_name(cluster: str, now: datetime) -> str:
 
 
 def backup_table(backups: Iterable[EtcdBackup], now: datetime, *, all_namespaces: bool) -> Table:
-    headers = ["NAMESPACE", "NAME", "CLUSTER", "STATUS", "SIZE", "REVISION", "VERIFIED", "ENCRYPTED", "AGE", "NOTE"]
+    headers = [
+        "NAMESPACE",
+        "NAME",
+        "CLUSTER",
+        "STATUS",
+        "SIZE",
+        "KEYS",
+        "REVISION",
+        "VERIFIED",
+        "ENCRYPTED",
+        "AGE",
+        "NOTE",
+    ]
     rows = [
         [
             backup.metadata.namespace,
@@ -140,6 +152,7 @@ def backup_table(backups: Iterable[EtcdBackup], now: datetime, *, all_namespaces
             backup.spec.cluster_ref.name,
             phase_text(backup.status.phase),
             backup.status.size,
+            backup.status.keys,
             backup.status.revision,
             backup.status.verified,
             "yes" if backup.spec.encryption else "no",

@@ -10,6 +10,7 @@ import errno
 import json
 import os
 import secrets
+import stat
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -196,7 +197,7 @@ class Folder:
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
         path = self._folder / name
         with translate_store_errors(str(path)):
-            if not path.is_file():
+            if not stat.S_ISREG(path.stat().st_mode):
                 raise FileNotFoundError  # As in a bucket, a directory is not an object.
             with path.open("rb", buffering=0) as file:
                 while chunk := await asyncio.to_thread(file.read, READ_CHUNK_BYTES):
@@ -224,9 +225,11 @@ class Folder:
     async def get(self, name: str) -> bytes | None:
         path = self._folder / name
         with translate_store_errors(str(path)):
-            if not path.exists():
+            try:
+                size = path.stat().st_size  # Since Python 3.14, `exists` also returns False without permission.
+            except (FileNotFoundError, NotADirectoryError):
                 return None
-            if path.stat().st_size > MAX_SMALL_OBJECT_BYTES:
+            if size > MAX_SMALL_OBJECT_BYTES:
                 raise StoreError(f"The file {path} is too large to be a backup manifest.", retryable=False)
             return path.read_bytes()
 
