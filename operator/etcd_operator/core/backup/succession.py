@@ -114,15 +114,19 @@ def _find_held(
 ) -> list[Contents]:
     """Return the backups whose data the last one may lack, oldest first.
 
-    A key count that rises again does not end a collapse, because the new keys are not the lost ones.
+    A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
+    if it brings nearly all keys back. Otherwise, the restored backup may be one from after the collapse.
     """
-    held, smallest_later = [], series[-1]
+    held, smallest_later, smallest_since_restore = [], series[-1], series[-1]
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
-        if is_unrelated or smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION):
+        has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
+        if is_unrelated or (has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)):
             held.append(backup)
-        if backup.cluster_id in continuous_ids:
+        if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
+        if backup.cluster_id in continuous_ids:
+            smallest_since_restore = min(smallest_since_restore, backup, key=_key_count)
     return held[::-1]
 
 

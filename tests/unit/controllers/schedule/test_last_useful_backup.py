@@ -106,6 +106,15 @@ def test_ordinary_changes_do_not_affect_retention(key_counts: list[int]) -> None
     assert (world.retained_keys(), world.is_paused()) == (key_counts[-1:], False)
 
 
+@pytest.mark.parametrize(("restored_keys", "is_paused"), [(900, False), (600, True)])
+def test_restore_ends_a_collapse_only_if_it_brings_the_keys_back(restored_keys: int, is_paused: bool) -> None:
+    world = Scheduled()
+    world.run(900, 0, 600)
+    world.switch_data("e2", "e1/replaced", "e1/source")
+    world.run(restored_keys)
+    assert world.is_paused() == is_paused
+
+
 @pytest.mark.parametrize("keys", [0, 5000])
 @pytest.mark.parametrize("history", [(), ("e1/replaced", "f0/source")], ids=["recreated", "foreign backup restored"])
 def test_backups_of_unrelated_data_expire_nothing(history: tuple[str, ...], keys: int) -> None:
