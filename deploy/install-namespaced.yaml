@@ -101,6 +101,13 @@ rules:
   - create
   - patch
   - delete
+- apiGroups:
+  - ''
+  resources:
+  - configmaps
+  verbs:
+  - list
+  - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

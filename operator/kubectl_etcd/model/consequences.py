@@ -62,7 +62,7 @@ def of_file_restore(
 
 def _safety_snapshot(is_enabled: bool) -> str:
     if is_enabled:
-        return "The current data is backed up first. If that is not possible, the restore does not start."
+        return "The current data is backed up first. Otherwise, the restore starts only if no member has any data."
     return "The current data is not backed up first."
 
 

@@ -66,9 +66,10 @@ def test_roles_grant_no_wildcard_exec_or_rbac_access(install: str) -> None:
 @pytest.mark.parametrize("install", manifests.INSTALLS)
 def test_only_its_own_lease_and_secrets_can_be_changed_in_the_operators_namespace(install: str) -> None:
     role = one(install, "Role", f"{OPERATOR}-runtime")
-    lease, secrets = (rule for rule in role["rules"] if rule["verbs"] not in (["create"], ["get"]))
+    lease, secrets, markers = (rule for rule in role["rules"] if rule["verbs"] not in (["create"], ["get"]))
     assert lease["resourceNames"] == [Settings().lease_name]
     assert secrets == {"apiGroups": [""], "resources": ["secrets"], "verbs": ["get", "create", "patch", "delete"]}
+    assert markers == {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["list", "create"]}
 
 
 @pytest.mark.parametrize("install", manifests.INSTALLS)

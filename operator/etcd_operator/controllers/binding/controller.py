@@ -118,7 +118,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             images=context.agent_image,
             destinations=destinations,
         )
-        self._executor = Executor(context.kube, self._control_planes, context.settings.agent_pull_secrets)
+        self._executor = Executor(context.kube, self._control_planes, context.settings)
 
     async def sync_cached(self, memory: BindingMemory, raw: Manifest) -> Result | None:
         """Finish without further reads if the binding is steady or blocked, and its status already says so."""
@@ -142,6 +142,9 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         desired = client_config.desired_client_config(observed)
         rejection = None
         try:
+            if patch := served_data.restart_patch(observed):
+                await self._executor.patch_workload(observed, patch)
+                return Result(requeue_after=0.0)
             observed = await self._record_served_data(observed)
         except (Forbidden, Invalid) as error:
             rejection = _rejected(error)

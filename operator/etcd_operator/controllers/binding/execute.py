@@ -1,9 +1,11 @@
 """Executes the steps of an ApiServerBinding, guarding against concurrent edits."""
 
 import base64
+from contextlib import suppress
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import Conflict
 from etcd_operator.clients.kube.resources import CONFIGMAPS, PODS, SECRETS, resource_of
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent
@@ -16,6 +18,7 @@ from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER, Manifest
 from etcd_operator.core.kube.secrets import with_secret_type
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.runtime.settings import Settings
 
 #: Annotation on a client Secret copy: the name of its binding.
 COPY_BINDING_ANNOTATION = f"{GROUP}/binding"
@@ -38,10 +41,11 @@ def is_secret_copy_current(observed: Observation, desired: EtcdClientConfig) -> 
 class Executor:
     """Performs a binding's writes in the operator's own cluster and in a target kubeadm cluster."""
 
-    def __init__(self, kube: Kube, planes: ControlPlanes, pull_secrets: tuple[str, ...]) -> None:
+    def __init__(self, kube: Kube, planes: ControlPlanes, settings: Settings) -> None:
         self._planes = planes
         self._kube = kube
-        self._pull_secrets = pull_secrets
+        self._pull_secrets = settings.agent_pull_secrets
+        self._operator_namespace = settings.lease_namespace
 
     async def sync_secret_copy(self, observed: Observation, desired: EtcdClientConfig) -> bool:
         """Copy a cross-namespace client Secret into the binding's namespace. Return whether the copy changed.
@@ -74,8 +78,9 @@ class Executor:
 
     async def record_served_data(self, served: ServedData) -> None:
         """Write the record. The tenant marker comes first, because the binding reads only the record."""
-        if marker := served.to_tenant_marker():
-            await self._kube.apply(marker)
+        if marker := served.to_tenant_marker(self._operator_namespace):
+            with suppress(Conflict):
+                await self._kube.create(marker)
         await self._kube.apply(served.to_config_map())
 
     async def patch_record(self, observed: Observation, patch: Manifest) -> None:

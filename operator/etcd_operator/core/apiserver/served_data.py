@@ -6,7 +6,8 @@ not configure the API server, and the EtcdCluster does not start.
 
 The record is a ConfigMap without an owner, because the API server outlives both objects. It is in the binding's
 namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so it counts only if the EtcdCluster
-allows that namespace, or did so earlier. A *tenant marker* in the EtcdCluster's own namespace shows the latter.
+allows that namespace, or did so earlier. A *tenant marker* shows the latter. It is in the operator's namespace, which
+outlives the EtcdCluster's.
 """
 
 import hashlib
@@ -127,13 +128,17 @@ class ServedData:
             },
         }
 
-    def to_tenant_marker(self) -> Manifest | None:
+    def to_tenant_marker(self, operator_namespace: str) -> Manifest | None:
         """Return the marker for the API server's namespace, or None if that is the EtcdCluster's own namespace."""
         tenant, (namespace, cluster) = self.api_server.namespace, self.api_server.cluster
         if tenant == namespace:
             return None
         labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(namespace, cluster)}
-        metadata = {"name": f"{cluster}.tenant.{tenant}", "namespace": namespace, "labels": labels}
+        metadata = {
+            "name": f"etcd-tenant.{namespace}.{cluster}.{tenant}",
+            "namespace": operator_namespace,
+            "labels": labels,
+        }
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {_TENANT_KEY: tenant}}
 
     def is_ancestor_of(self, lineage: Set[str]) -> bool:
@@ -162,4 +167,7 @@ def is_other_data_accepted(cluster: EtcdCluster) -> bool:
 
 def describe_consent(cluster: EtcdCluster) -> str:
     """Tell the user how to satisfy `is_other_data_accepted`."""
-    return f"To give up that data, annotate the EtcdCluster with {ACCEPT_DATA}={cluster.metadata.uid}."
+    return (
+        f"To give up that data, annotate the EtcdCluster with {ACCEPT_DATA}={cluster.metadata.uid}, and then restart"
+        " any API server of a kubeadm or manual target."
+    )

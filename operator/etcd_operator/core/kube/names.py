@@ -91,6 +91,7 @@ RESTORE_SOURCE = f"{GROUP}/restore-source"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 PREVIOUS_CLUSTER_ID = f"{GROUP}/previous-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims after bootstrap: etcd's cluster ID in hex, as etcdctl prints it.
+#: On an API server's pod template: the ID of the other data that the user accepted, which triggers a restart.
 CLUSTER_ID = f"{GROUP}/cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the cluster that they were written for. See `Names.origin`.
 ORIGIN = f"{GROUP}/origin"

@@ -58,7 +58,7 @@ def test_creation_reads_the_objects_only_twice(world: World) -> None:
         run(world, 1)
         reads += world.operator.kube.reads
     assert condition(world, "Ready")["status"] == "True"
-    assert reads == 12 + 3 + 12  # Before the first write, the members' claims, and before the bootstrap is recorded.
+    assert reads == 13 + 3 + 13  # Before the first write, the members' claims, and before the bootstrap is recorded.
 
 
 def test_conflict_over_the_finalizer_does_not_slow_down_the_creation(world: World) -> None:
@@ -72,7 +72,7 @@ def test_conflict_over_the_finalizer_does_not_slow_down_the_creation(world: Worl
         run(world, 1)
         reads += world.operator.kube.reads
     assert condition(world, "Ready")["status"] == "True"
-    assert reads == 3 + 13  # The members' claims, and the objects and bindings before the bootstrap is recorded.
+    assert reads == 3 + 14  # The members' claims, and the objects and bindings before the bootstrap is recorded.
 
 
 def test_restarted_operator_observes_a_healthy_cluster_without_requests(world: World) -> None:

@@ -72,14 +72,27 @@ def test_api_server_does_not_follow_a_recreated_cluster(
 
 
 def test_api_server_does_not_follow_a_recreated_cluster_that_omits_its_namespace(world: Simulation) -> None:
-    start_cluster(world, "Provided")
+    start_cluster(world)
     start_api_server(world)
-    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
-    recreate_cluster(world)
+    world.user.delete_namespace("ns")
+    world.settle()
+    world.user.create_cluster("a", access={"bindingNamespaces": []})
+    world.settle()
     assert world.phase(CLUSTER, "a") == "Blocked"
     world.user.accept_other_data("a")
     world.settle()
     assert world.is_ready(CLUSTER, "a")
+
+
+def test_api_server_restarts_before_it_is_bound_to_accepted_data(world: Simulation) -> None:
+    """Its watch cache would keep the old objects, because the revision has gone back."""
+    start_cluster(world, "Provided")
+    start_api_server(world)
+    before = set(world.api_servers["red"].instances)
+    recreate_cluster(world)
+    world.user.accept_other_data("a")
+    world.run_until(lambda: world.is_ready(BINDING, "red"))
+    assert before.isdisjoint(world.api_servers["red"].instances)
 
 
 @pytest.mark.parametrize("propagation", ["Background", "Foreground"])
@@ -113,9 +126,9 @@ def test_deletion_keeps_waiting_while_an_object_is_replaced(world: Simulation, k
     assert world.write("a")
 
 
-def test_tenant_leaves_one_object_in_the_namespace_of_the_cluster(world: Simulation) -> None:
+def test_tenant_leaves_one_object_outside_its_namespace(world: Simulation) -> None:
     start_cluster(world)
-    before = len(world.store.contents("ns"))
+    before = len(world.store.all("ConfigMap"))
     for prefix in ("/one", "/two", "/three"):
         world.user.bind("red", "a", prefix=prefix, target={"manual": {}})
         world.run_until(lambda: world.is_ready(BINDING, "red"))
@@ -123,7 +136,7 @@ def test_tenant_leaves_one_object_in_the_namespace_of_the_cluster(world: Simulat
     world.user.delete_namespace("red")
     world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
     world.settle()
-    assert len(world.store.contents("ns")) == before + 1
+    assert len(world.store.all("ConfigMap")) == before + 1
     recreate_cluster(world)
     assert world.is_ready(CLUSTER, "a")
 

@@ -22,3 +22,7 @@
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch, delete]
+# Remember which namespaces have used an EtcdCluster, even after that cluster's namespace was deleted.
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [list, create]

@@ -10,6 +10,7 @@ from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, desc
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 from etcd_operator.core.problem import Problem, sentences
 
 
@@ -36,8 +37,8 @@ def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> 
     if served.is_ancestor_of(cluster_lineage(cluster.status)):
         return None
     cause = (
-        f"{cluster_name(observed)} was created again with other data, so the API server is not changed. Restore a"
-        f" backup of etcd cluster {served.cluster_id} into it."
+        f"{cluster_name(observed)} was created again with other data, so the API server is not changed. If it"
+        f" has reconnected by itself, stop it. Restore a backup of etcd cluster {served.cluster_id} into it."
     )
     return Problem(reason=Reason.CLUSTER_ID_MISMATCH, message=sentences(state, cause, describe_consent(cluster)))
 
@@ -61,6 +62,22 @@ def record_to_write(observed: Observation, *, is_switching: bool = False) -> Ser
         former_cluster_ids=former_cluster_ids(cluster.status.restore_history or ()),
     )
     return None if current == observed.data_record else current
+
+
+def restart_patch(observed: Observation) -> Manifest | None:
+    """Return the patch that restarts a workload after the user has accepted other data, or None.
+
+    Unlike a restore, other data can take the revision back. The watch cache of a running API server would then keep
+    serving the old objects. The patch must precede the new record, which is the only evidence that it is needed.
+    """
+    served, cluster, workload = observed.served_data, observed.cluster, observed.workload
+    if served is None or cluster is None or workload is None or (record := record_to_write(observed)) is None:
+        return None
+    is_restarted = workload.template.annotations.get(CLUSTER_ID) == record.cluster_id
+    if is_restarted or served.is_ancestor_of(cluster_lineage(cluster.status)):
+        return None
+    template = {"metadata": {"annotations": {CLUSTER_ID: record.cluster_id}}}
+    return {"metadata": {"resourceVersion": workload.metadata["resourceVersion"]}, "spec": {"template": template}}
 
 
 def _is_configured_for_cluster(observed: Observation) -> bool:

@@ -12,6 +12,7 @@ from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.program import check_direct_start
+from etcd_operator.core.kube.names import CLUSTER_ID
 from etcd_operator.core.kube.views import Pod
 
 
@@ -22,9 +23,11 @@ def describe_instance(observed: Observation, pod: Pod, desired: EtcdClientConfig
     ready process with the desired flags, and checked the cluster ID behind them.
     """
     flags = _readable_flags(observed, pod)
+    template = observed.workload.template if observed.workload else pod
     is_bound = (
         desired is not None
         and pod.annotations.get(CA_DIGEST_ANNOTATION, "") == desired.ca_digest
+        and pod.annotations.get(CLUSTER_ID) == template.annotations.get(CLUSTER_ID)
         and all(flags.get(flag) == value for flag, value in desired.flags.items())
         and mounted_secret(pod) in (None, desired.secret)
     )

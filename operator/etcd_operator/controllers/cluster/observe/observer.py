@@ -52,6 +52,7 @@ class Observer:
         self._new_id = context.new_id
         self._images = context.agent_image
         self._pull_secrets = context.settings.agent_pull_secrets
+        self._settings = context.settings
         self._namespace = context.settings.pod_namespace
         self._metrics_namespaces = context.settings.metrics_namespaces
         self._watch_namespaces = context.settings.watch_namespaces
@@ -121,7 +122,7 @@ class Observer:
             self._read_nodes(live),
             self._read_server_urls(live, refresh=refresh),
         )
-        uses = await read_api_server_uses(self._kube, self._cache, self._watch_namespaces, live, refresh=refresh)
+        uses = await read_api_server_uses(self._kube, self._cache, self._settings, live, refresh=refresh)
         backup, backup_problem = await self._restores.resolve_backup(live.cluster)
         observed = Observation(
             at=now,

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-from collections.abc import Sequence
 from dataclasses import replace
 
 from etcd_operator.clients.kube.cache import Reader, WatchCache
@@ -20,6 +19,7 @@ from etcd_operator.core.apiserver.served_data import (
 )
 from etcd_operator.core.kube.names import Names, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Workload
+from etcd_operator.runtime.settings import Settings
 
 _WORKLOAD_KINDS = {"deployment": DEPLOYMENTS, "statefulSet": STATEFULSETS}
 _OBJECT_NAME = re.compile("[a-z0-9][a-z0-9.-]*")
@@ -30,21 +30,22 @@ MAX_FORMER_TENANTS = 256
 
 
 async def read_api_server_uses(
-    kube: Kube, cache: WatchCache, watch_namespaces: Sequence[str], live: ObservedObjects, *, refresh: bool
+    kube: Kube, cache: WatchCache, settings: Settings, live: ObservedObjects, *, refresh: bool
 ) -> ApiServerUses:
     """Read the records of present and former tenants, unless the cluster has started already. Raises `KubeError`."""
     if live.cluster.status.bootstrap is not None or is_other_data_accepted(live.cluster):
         return ApiServerUses()
-    names, namespaces = live.names, binding_namespaces(live.raw, watch_namespaces)
+    names, namespaces = live.names, binding_namespaces(live.raw, settings.watch_namespaces)
     reader = kube if refresh else cache
-    lists = await _list_config_maps(reader, namespaces, names)
-    marked = {tenant for config_map in lists.get(names.namespace) or () if (tenant := marked_tenant(config_map))}
+    markers = await _list_config_maps(reader, settings.lease_namespace, names)
+    marked = {tenant for config_map in markers or () if (tenant := marked_tenant(config_map))}
     former_tenants = sorted(filter(_OBJECT_NAME.fullmatch, marked.difference(namespaces)))
-    lists |= await _list_config_maps(reader, former_tenants[:MAX_FORMER_TENANTS], names)
+    tenants = (*namespaces, *former_tenants[:MAX_FORMER_TENANTS])
+    lists = await asyncio.gather(*(_list_config_maps(reader, namespace, names) for namespace in tenants))
     bindings = await cache.list_bindings(namespaces, (names.namespace, names.name), refresh=refresh)
     copies = filter(None, map(ServedData.from_status, bindings.items))
     records = {served.api_server: served for served in copies}
-    originals = (item for listed in lists.values() for item in listed or () if marked_tenant(item) is None)
+    originals = (item for listed in lists for item in listed or () if marked_tenant(item) is None)
     records |= {served.api_server: served for served in map(ServedData.from_config_map, originals)}
     bound = set(map(ApiServer.of, bindings.items))
     unknown_bindings = bindings.oversized | bindings.forbidden
@@ -54,23 +55,18 @@ async def read_api_server_uses(
     ]
     uses[:MAX_WORKLOAD_READS] = await asyncio.gather(*(_with_workload(kube, use) for use in uses[:MAX_WORKLOAD_READS]))
     # A former tenant's namespace does not count as unreadable. The operator's Role there may be gone for good.
-    unreadable = tuple(namespace for namespace in namespaces if lists[namespace] is None)
+    required = {settings.lease_namespace: markers, **dict(zip(namespaces, lists, strict=False))}
+    unreadable = tuple(namespace for namespace, listed in required.items() if listed is None)
     return ApiServerUses(items=tuple(uses), unreadable_namespaces=unreadable)
 
 
-async def _list_config_maps(
-    reader: Reader, namespaces: Sequence[str], names: Names
-) -> dict[str, list[KubeObject] | None]:
-    """Return the records and tenant markers by namespace. None means that a namespace cannot be read."""
-
-    async def list_in(namespace: str) -> list[KubeObject] | None:
-        try:
-            listed = await reader.list(CONFIGMAPS, namespace, labels=record_labels(names.namespace, names.name))
-        except (Forbidden, TooLarge):
-            return None
-        return [KubeObject(raw) for raw in listed]
-
-    return dict(zip(namespaces, await asyncio.gather(*map(list_in, namespaces)), strict=True))
+async def _list_config_maps(reader: Reader, namespace: str, names: Names) -> list[KubeObject] | None:
+    """Return the cluster's records and tenant markers in a namespace, or None if they cannot be read."""
+    try:
+        listed = await reader.list(CONFIGMAPS, namespace, labels=record_labels(names.namespace, names.name))
+    except (Forbidden, TooLarge):
+        return None
+    return [KubeObject(raw) for raw in listed]
 
 
 async def _with_workload(kube: Kube, use: ApiServerUse) -> ApiServerUse:
