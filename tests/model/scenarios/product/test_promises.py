@@ -84,6 +84,19 @@ def test_api_server_does_not_follow_a_recreated_cluster_that_omits_its_namespace
     assert world.is_ready(CLUSTER, "a")
 
 
+def test_orphaned_api_server_pod_does_not_follow_a_recreated_cluster(world: Simulation) -> None:
+    start_cluster(world)
+    start_api_server(world)
+    world.user.delete(BINDING, "red")
+    world.user.delete("Deployment", "red", "Orphan")
+    recreate_cluster(world)
+    assert world.phase(CLUSTER, "a") == "Blocked"
+    (pod,) = world.api_servers["red"].instances
+    world.user.delete("Pod", pod)
+    world.run(4, seconds=60)
+    world.run_until(lambda: world.is_ready(CLUSTER, "a"))
+
+
 def test_api_server_restarts_before_it_is_bound_to_accepted_data(world: Simulation) -> None:
     """Its watch cache would keep the old objects, because the revision has gone back."""
     start_cluster(world, "Provided")

@@ -7,7 +7,8 @@ from dataclasses import replace
 from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
-from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, STATEFULSETS
+from etcd_operator.clients.kube.lists import UNFINISHED_PODS
+from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, PODS, STATEFULSETS
 from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses
 from etcd_operator.core.apiserver.served_data import (
@@ -17,8 +18,8 @@ from etcd_operator.core.apiserver.served_data import (
     marked_tenant,
     record_labels,
 )
-from etcd_operator.core.kube.names import Names, binding_namespaces
-from etcd_operator.core.kube.views import KubeObject, Workload
+from etcd_operator.core.kube.names import Manifest, Names, binding_namespaces
+from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.runtime.settings import Settings
 
 _WORKLOAD_KINDS = {"deployment": DEPLOYMENTS, "statefulSet": STATEFULSETS}
@@ -70,13 +71,19 @@ async def _list_config_maps(reader: Reader, namespace: str, names: Names) -> lis
 
 
 async def _with_workload(kube: Kube, use: ApiServerUse) -> ApiServerUse:
-    """Add the workload that a deleted binding has left behind."""
+    """Add the workload that a deleted binding has left behind, or else the pods that may have outlived it."""
     api_server = use.served.api_server
     resource = _WORKLOAD_KINDS.get(api_server.kind)
     if use.has_binding or resource is None or not _OBJECT_NAME.fullmatch(api_server.name):
         return use
+
+    def has_container(pod: Manifest) -> bool:
+        return any(container["name"] == api_server.container for container in pod["spec"]["containers"])
+
     try:
-        raw = await kube.get(resource, api_server.namespace, api_server.name)
+        if raw := await kube.get(resource, api_server.namespace, api_server.name):
+            return replace(use, workload=Workload(raw))
+        pods = await kube.list(PODS, api_server.namespace, fields=UNFINISHED_PODS, keep=has_container)
     except (Forbidden, TooLarge):
         return use
-    return replace(use, workload=Workload.optional(raw), is_workload_gone=raw is None)
+    return replace(use, remaining_pods=tuple(map(Pod, pods)))

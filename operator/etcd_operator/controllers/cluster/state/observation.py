@@ -229,7 +229,8 @@ class ApiServerUse:
     served: ServedData
     has_binding: bool
     workload: Workload | None = None
-    is_workload_gone: bool = False
+    #: If the workload is gone, the pods in its namespace that have a container of the API server's name.
+    remaining_pods: tuple[Pod, ...] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

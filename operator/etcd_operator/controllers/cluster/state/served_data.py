@@ -14,7 +14,7 @@ from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, ser
 from etcd_operator.core.apiserver.served_data import ServedData, describe_consent
 from etcd_operator.core.backup.lineage import lineage
 from etcd_operator.core.kube.names import Names
-from etcd_operator.core.kube.views import Workload
+from etcd_operator.core.kube.views import Pod, Workload
 from etcd_operator.core.problem import list_names, sentences
 
 
@@ -81,9 +81,10 @@ def _describe_api_server(served: ServedData) -> str:
 
 def _may_connect(use: ApiServerUse, names: Names) -> bool:
     """Whether the API server may connect, now or when it is scaled up. Only a workload can show that it will not."""
-    if use.is_workload_gone:
-        return False
-    return use.workload is None or not _has_moved(use.workload, use.served.api_server.container, names)
+    container_name = use.served.api_server.container
+    if use.remaining_pods is not None:
+        return not all(_names_other_etcd(pod, container_name, names) for pod in use.remaining_pods)
+    return use.workload is None or not _has_moved(use.workload, container_name, names)
 
 
 def _has_moved(workload: Workload, container_name: str, names: Names) -> bool:
@@ -92,7 +93,11 @@ def _has_moved(workload: Workload, container_name: str, names: Names) -> bool:
     is_observed = status.get("observedGeneration", 0) >= workload.metadata.get("generation", 0)
     if not is_observed or status.get("updatedReplicas", 0) < status.get("replicas", 0):
         return False
-    containers = (item for item in workload.template.spec["containers"] if item["name"] == container_name)
+    return _names_other_etcd(workload.template, container_name, names)
+
+
+def _names_other_etcd(pod: Pod, container_name: str, names: Names) -> bool:
+    containers = (item for item in pod.spec["containers"] if item["name"] == container_name)
     try:
         servers, _ = servers_and_prefix(next(containers, {}))
         hosts = [urlsplit(server).hostname or names.client_service for server in split_servers(servers)]
