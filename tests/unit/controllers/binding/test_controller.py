@@ -83,6 +83,13 @@ class FakeKube:
         self.writes.append(f"patch {resource.kind} {name}")
         self.put(resource.kind, name, merged(existing, patch), namespace)
 
+    async def create(self, manifest: Manifest) -> None:
+        metadata = manifest["metadata"]
+        if (manifest["kind"], metadata["namespace"], metadata["name"]) in self.objects:
+            raise Conflict(status=409, reason="AlreadyExists", message="the object exists")
+        self.writes.append(f"create {manifest['kind']} {metadata['name']}")
+        self.put(manifest["kind"], metadata["name"], manifest, metadata["namespace"])
+
     async def apply(self, manifest: Manifest) -> None:
         metadata = manifest["metadata"]
         self.writes.append(f"apply {manifest['kind']} {metadata['name']}")
