@@ -36,15 +36,15 @@ def record_writes() -> tuple[list[Manifest], list[Manifest]]:
 
 def as_new_object(raw: Manifest, namespace: str) -> Manifest:
     metadata = {key: raw["metadata"].get(key) for key in ("name", "labels", "annotations", "ownerReferences")}
-    header = {"apiVersion": raw["apiVersion"], "kind": raw["kind"]}
-    return {**header, "metadata": {**metadata, "namespace": namespace}, "spec": raw["spec"]}
+    content = {key: raw[key] for key in ("apiVersion", "kind", "spec", "data") if key in raw}
+    return {**content, "metadata": {**metadata, "namespace": namespace}}
 
 
 async def test_objects_and_statuses_are_valid_in_a_restricted_namespace(kube: Kube, namespace: str) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
     await kube.patch(NAMESPACES, None, namespace, {"metadata": {"labels": labels}}, kind="merge")
     objects, versions = await asyncio.to_thread(record_writes)
-    kinds = {"Pod", "PersistentVolumeClaim", "NetworkPolicy", "EtcdRestore", "ApiServerBinding"}
+    kinds = {"Pod", "PersistentVolumeClaim", "NetworkPolicy", "EtcdRestore", "ApiServerBinding", "Secret"}
     assert {raw["kind"] for raw in objects} == kinds
     for raw in objects:
         await kube.create(as_new_object(raw, namespace), dry_run=True)
