@@ -6,6 +6,7 @@ The pods run the agent's real `save` and `remove`. Only the snapshot stream and 
 import asyncio
 import json
 from collections.abc import AsyncGenerator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
@@ -39,12 +40,8 @@ class Jobs:
         self._store = store
         self._etcd = etcd
         self._bucket = bucket
-        self._loop = asyncio.new_event_loop()
         #: Whether running pods make no progress.
         self.hang = False
-
-    def close(self) -> None:
-        self._loop.close()
 
     def run(self) -> None:
         for pod in self._store.all("Pod", {RUN_BY: "jobs"}):
@@ -113,9 +110,10 @@ class Jobs:
             task = save.Task(**json.loads(environment[TASK_VARIABLE]) | {"certificate": ""})
             work = save.save(task, self._bucket, cast(EtcdClient, None), Progress())
         clock = SimpleNamespace(now=lambda zone: self._store.now)
-        with patch.multiple(save, find_source=self._find_source, datetime=clock):
+        # A Job can finish between two writes of a reconcile, while this thread's event loop is running.
+        with patch.multiple(save, find_source=self._find_source, datetime=clock), ThreadPoolExecutor(1) as thread:
             try:
-                return agent_result(self._loop.run_until_complete(work))
+                return agent_result(thread.submit(asyncio.run, work).result())
             except AgentError as error:
                 return agent_error(str(error), retryable=error.retryable, code=error.code)
 

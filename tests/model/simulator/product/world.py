@@ -92,7 +92,6 @@ class ProductWorld:
 
     def close(self) -> None:
         self.operator.close()
-        self.jobs.close()
 
     def _clock(self) -> datetime:
         return self.now
