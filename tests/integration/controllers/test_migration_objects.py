@@ -36,7 +36,7 @@ def record_writes() -> tuple[list[Manifest], list[Manifest]]:
 
 def as_new_object(raw: Manifest, namespace: str) -> Manifest:
     metadata = {key: raw["metadata"].get(key) for key in ("name", "labels", "annotations", "ownerReferences")}
-    content = {key: raw[key] for key in ("apiVersion", "kind", "spec", "data") if key in raw}
+    content: Manifest = {key: raw[key] for key in ("apiVersion", "kind", "spec", "data") if key in raw}
     return {**content, "metadata": {**metadata, "namespace": namespace}}
 
 
