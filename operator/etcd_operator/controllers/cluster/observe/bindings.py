@@ -5,7 +5,7 @@ or still use the URL of a removed member.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import structlog
 
@@ -95,11 +95,7 @@ async def find_active_bindings(
     A namespace whose bindings cannot be read is returned as "namespace/*".
     """
     listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
-    active = [f"{namespace}/*" for namespace in listed.oversized | listed.forbidden]
-    active += [
-        f"{binding.namespace}/{binding.name}" for binding in map(KubeObject, listed.items) if _is_active(binding)
-    ]
-    return tuple(sorted(active))
+    return _name_bindings(listed, _is_active)
 
 
 async def find_accepted_bindings(
@@ -110,9 +106,14 @@ async def find_accepted_bindings(
     A namespace whose bindings cannot be read is returned as "namespace/*".
     """
     listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+    return _name_bindings(listed, lambda binding: is_accepted(binding, KubeObject(cluster)))
+
+
+def _name_bindings(listed: ListedBindings, matches: Callable[[KubeObject], bool]) -> tuple[str, ...]:
+    """Return the matching bindings as "namespace/name", and each unreadable namespace as "namespace/*"."""
     unreadable = [f"{namespace}/*" for namespace in listed.oversized | listed.forbidden]
-    accepted = [binding for binding in map(KubeObject, listed.items) if is_accepted(binding, KubeObject(cluster))]
-    return tuple(sorted([*unreadable, *(f"{binding.namespace}/{binding.name}" for binding in accepted)]))
+    matching = [f"{binding.namespace}/{binding.name}" for binding in map(KubeObject, listed.items) if matches(binding)]
+    return tuple(sorted([*unreadable, *matching]))
 
 
 def _is_active(binding: KubeObject) -> bool:
