@@ -1,29 +1,15 @@
 """A bound cluster survives its deletion with the real garbage collector, also while the operator is stopped."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 import pytest
 
-from devtools import environment
-from devtools.kube import Cluster, Manifest
+from devtools.kube import Manifest
 from e2e.cluster.test_adoption import OWNED
-from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Etcd
+from e2e.faults.test_recovery import suspend_operator
+from e2e.framework.cluster import Etcd
 
 pytestmark = pytest.mark.slow
 
 PROTECTED = (*OWNED, "deployments", "persistentvolumeclaims")
-
-
-@contextmanager
-def stopped_operator(cluster: Cluster) -> Iterator[None]:
-    cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
-    try:
-        cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
-        yield
-    finally:
-        cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=2")
-        environment.wait_for_operator(cluster)
 
 
 def live_uids(etcd: Etcd) -> set[str]:
@@ -47,7 +33,7 @@ def create_bound_cluster(etcd: Etcd) -> None:
 
 def delete_without_operator(etcd: Etcd, cascade: str) -> None:
     """Delete the EtcdCluster, and start the operator only after the garbage collector has finished."""
-    with stopped_operator(etcd.cluster):
+    with suspend_operator(etcd.cluster):
         etcd.cluster.kubectl("-n", etcd.namespace, "delete", "etcd/a", f"--cascade={cascade}", "--wait=false")
         etcd.wait(lambda live: live["metadata"]["finalizers"] == ["externaletcd.io/cluster"], what="one finalizer")
     etcd.wait_condition("InUse", f"{etcd.namespace}/api", timeout=60)
