@@ -291,7 +291,7 @@ def test_client_that_is_removed_during_hibernation_has_no_access_after_the_resum
 
 def test_cluster_without_access_control_sends_no_request(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr("model.simulator.etcd_client.ModelClient.auth_status")
-    apply(world, WEB, enabled=False)
+    apply(world, {"name": "web"}, enabled=False)
     assert world.operator.dependents("ApiServerBinding", "new") == []
 
 

@@ -233,6 +233,23 @@ def test_refused_client_gets_no_certificate(world: World, tls: Manifest) -> None
     assert not allows(world, "reports", "/own/a")
 
 
+def test_client_is_refused_before_access_control_is_enabled(world: World) -> None:
+    apply(world, enabled=False)
+    add_foreign_user(world, "reports")
+    apply(world, WEB, REPORTS, enabled=False)
+    assert not secrets_of_reports(world)
+    assert world.store.get("Secret", "a-client-web")
+    assert "etcd user reports exists" in condition(world, "Ready")["message"]
+
+
+def test_client_keeps_its_certificate_for_a_user_that_is_added_without_access_control(world: World) -> None:
+    apply(world, REPORTS, enabled=False)
+    add_foreign_user(world, "reports")
+    run(world, 30)
+    assert secrets_of_reports(world)
+    assert condition(world, "Ready")["status"] == "True"
+
+
 def test_certificate_from_before_the_refusal_is_withdrawn_and_reported(world: World) -> None:
     reports = allow_copies(world)
     apply(world, {**reports, "permissions": []})

@@ -1,4 +1,4 @@
-"""Reads etcd's users and roles for the clusters that use access control or that other namespaces may use.
+"""Reads etcd's users and roles for the clusters that have permissions to enforce, or that other namespaces may use.
 
 etcd sends every such read through Raft. Each observation therefore asks only for the auth revision, and reads the
 users and roles again only if that revision has changed.
@@ -31,9 +31,11 @@ def tracks_bindings(cluster: EtcdCluster) -> bool:
 
 
 def needs_auth_store(observed: Observation) -> bool:
-    """Whether the operator manages any roles, or access control is not completely disabled yet."""
+    """Whether the operator manages any roles or may do so later, or access control is not completely disabled yet."""
+    if tracks_bindings(observed.cluster) or any(client.permissions for client in observed.cluster.spec.clients):
+        return True
     record = find_cluster_record(observed)
-    return tracks_bindings(observed.cluster) or (record is not None and record.access is not None)
+    return record is not None and record.access is not None
 
 
 class AuthObserver:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess, PrefixOwner
-from etcd_operator.controllers.cluster.state.clients import clients_by_name, refused_clients
+from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.access import (
     is_compaction_disabled,
@@ -34,7 +34,7 @@ from etcd_operator.core.etcd.auth import (
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.options import minor_number, version_number
 from etcd_operator.core.kube.names import SERVING_LABEL
-from etcd_operator.core.pki.inspection import PKIError, ca_bundle_digest, inspect
+from etcd_operator.core.pki.inspection import ca_bundle_digest
 from etcd_operator.core.problem import sentences
 
 #: Tenants can create any number of bindings. Each identity costs a Secret and an entry in the status.
@@ -262,21 +262,20 @@ def _is_confined(state: ClusterState, user: User) -> bool:
 def clients_with_certificates(state: ClusterState) -> list[ClientAccess]:
     """Return the clients whose certificates may be issued or renewed now.
 
-    A certificate cannot be revoked, so the first one for a name waits until etcd confines that name. A renewal does
-    not depend on etcd, unless the client is known to be refused.
+    A certificate cannot be revoked, so the first one for a name waits until etcd confines that name. Without access
+    control, it waits until the name is known to be free. A renewal does not depend on etcd, unless the client is known
+    to be refused.
     """
-    users = _client_users(state) if state.desired.wants_access_control else []
-    withheld = {
-        user.name for user in users if user.refusal or not (_is_confined(state, user) or _has_certificate(state, user))
-    }
+    withheld = {user.name for user in _client_users(state) if not _may_have_certificate(state, user)}
     return [client for name, client in clients_by_name(state).items() if name not in withheld]
 
 
-def _has_certificate(state: ClusterState, user: User) -> bool:
-    try:
-        return inspect(state.observed.objects.secret_data(user.secret).get("tls.crt", b"")).common_name == user.name
-    except PKIError:
+def _may_have_certificate(state: ClusterState, user: User) -> bool:
+    if user.refusal:
         return False
+    if has_certificate(state, user.name):
+        return True
+    return _is_confined(state, user) if state.desired.wants_access_control else state.observed.auth is not None
 
 
 def _is_compacting(state: ClusterState) -> bool:
@@ -319,14 +318,15 @@ def _compaction_blocker(state: ClusterState) -> str | None:
 def access_control_problem(state: ClusterState) -> str | None:
     """Describe what the owner of the cluster must change. A tenant's binding with a bad prefix is not included."""
     desired, error = state.desired, state.observed.auth_error
-    if not desired.bootstrapped or not (desired.wants_access_control or desired.access):
+    clients = _client_users(state)
+    is_withholding = not all(_may_have_certificate(state, user) for user in clients)
+    if not desired.bootstrapped or not (desired.wants_access_control or desired.access or is_withholding):
         return None
     if desired.wants_access_control and desired.access is None and (blocker := start_blocker(state)):
         return sentences("Access control is not enabled.", blocker)
     if error is not None and error.kind in (ErrorKind.AUTH, ErrorKind.OTHER):
         return f"Cannot read etcd's users and roles: {error.message}. Check them with 'etcdctl role list'."
-    refusals = [user.refusal for user in requested_users(state) if user.identity is None]
-    return sentences(*refusals, _compaction_blocker(state)) or None
+    return sentences(*(user.refusal for user in clients), _compaction_blocker(state)) or None
 
 
 def are_clients_kept_out(state: ClusterState) -> bool:

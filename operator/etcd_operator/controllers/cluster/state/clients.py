@@ -19,6 +19,7 @@ from etcd_operator.core.kube.names import (
     Names,
 )
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.problem import sentences
 
 
@@ -28,15 +29,28 @@ def clients_by_name(state: ClusterState) -> dict[str, ClientAccess]:
 
 
 def refused_clients(state: ClusterState) -> set[str]:
-    """Return the clients whose certificates would have the access of an etcd user that the operator did not create."""
-    store = state.observed.auth
-    if store is None or not state.desired.wants_access_control:
+    """Return the clients whose certificates would have the access of an etcd user that the operator did not create.
+
+    Without access control, only a first certificate is refused. It would keep that access when the permissions apply.
+    """
+    store, desired = state.observed.auth, state.desired
+    if store is None:
         return set()
     return {
         name
         for name, client in clients_by_name(state).items()
-        if client.permissions and name in store.users and not is_operator_user(state.desired.access, store, name)
+        if client.permissions and name in store.users and not is_operator_user(desired.access, store, name)
+        if desired.wants_access_control or not has_certificate(state, name)
     }
+
+
+def has_certificate(state: ClusterState, client: str) -> bool:
+    """Whether the client's Secret has a certificate with the client's name."""
+    data = state.observed.objects.secret_data(state.desired.names.client_secret(client))
+    try:
+        return inspect(data.get("tls.crt", b"")).common_name == client
+    except PKIError:
+        return False
 
 
 def copies_in_spec(cluster: EtcdCluster, names: Names) -> dict[NamespacedName, str]:
