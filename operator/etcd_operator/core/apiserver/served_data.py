@@ -8,10 +8,14 @@ The record is a ConfigMap without an owner, because the API server outlives both
 namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so it counts only if the EtcdCluster
 allows that namespace, or did so earlier. A *tenant marker* shows the latter. It is in the operator's namespace, which
 outlives the EtcdCluster's.
+
+A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` is immutable and stays
+in Git, where it would reset the data at every later recreation. A *bootstrap marker* in the operator's namespace
+therefore names the EtcdCluster that had this `spec.bootstrap.from` first. It needs no binding.
 """
 
 import hashlib
-from collections.abc import Set
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import astuple, dataclass
 from typing import Self
 
@@ -30,7 +34,8 @@ from etcd_operator.core.kube.views import KubeObject
 
 #: Limits a value from the ConfigMap, which users can edit, before it appears in a message or a status.
 _MAX_VALUE_CHARS = 256
-_TENANT_KEY = "tenantNamespace"
+_RECORD_PREFIX = "etcd-data-"
+_TENANT_KEY, _SOURCE_KEY, _UID_KEY = "tenantNamespace", "bootstrapSource", "etcdClusterUID"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -67,7 +72,7 @@ class ApiServer:
     @property
     def record_name(self) -> str:
         """The name of the ConfigMap with its `ServedData`."""
-        return f"etcd-data-{hashlib.sha256(repr(astuple(self)).encode()).hexdigest()[:16]}"
+        return f"{_RECORD_PREFIX}{hashlib.sha256(repr(astuple(self)).encode()).hexdigest()[:16]}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -113,48 +118,63 @@ class ServedData:
 
     def to_config_map(self) -> Manifest:
         api_server = self.api_server
-        labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(*api_server.cluster)}
-        return {
-            "apiVersion": "v1",
-            "kind": "ConfigMap",
-            "metadata": {"name": api_server.record_name, "namespace": api_server.namespace, "labels": labels},
-            "data": {
-                "targetKind": api_server.kind,
-                "targetName": api_server.name,
-                "container": api_server.container,
-                "prefix": api_server.prefix,
-                "clusterID": self.cluster_id,
-                "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
-            },
+        data = {
+            "targetKind": api_server.kind,
+            "targetName": api_server.name,
+            "container": api_server.container,
+            "prefix": api_server.prefix,
+            "clusterID": self.cluster_id,
+            "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
         }
+        return _config_map(api_server.namespace, api_server.record_name, api_server.cluster, data)
 
     def to_tenant_marker(self, operator_namespace: str) -> Manifest | None:
         """Return the marker for the API server's namespace, or None if that is the EtcdCluster's own namespace."""
         tenant, (namespace, cluster) = self.api_server.namespace, self.api_server.cluster
         if tenant == namespace:
             return None
-        labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(namespace, cluster)}
-        metadata = {
-            "name": f"etcd-tenant.{namespace}.{cluster}.{tenant}",
-            "namespace": operator_namespace,
-            "labels": labels,
-        }
-        return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {_TENANT_KEY: tenant}}
+        name = f"etcd-tenant.{namespace}.{cluster}.{tenant}"
+        return _config_map(operator_namespace, name, self.api_server.cluster, {_TENANT_KEY: tenant})
 
     def is_ancestor_of(self, lineage: Set[str]) -> bool:
         """Whether data with this lineage (see `core.backup.lineage`) descends from the served data."""
         return self.cluster_id in lineage or not self.former_cluster_ids.isdisjoint(lineage)
 
 
+def is_record(config_map: KubeObject) -> bool:
+    """Whether a ConfigMap with the `record_labels` has `ServedData`, and is not a marker."""
+    return config_map.name.startswith(_RECORD_PREFIX)
+
+
+def bootstrap_marker(cluster: EtcdCluster, source_hash: str, operator_namespace: str) -> Manifest:
+    """Return the marker that says that this EtcdCluster has the `spec.bootstrap.from` with this hash."""
+    metadata = cluster.metadata
+    name = f"etcd-bootstrap.{metadata.namespace}.{metadata.name}.{source_hash}"
+    data = {_SOURCE_KEY: source_hash, _UID_KEY: metadata.uid}
+    return _config_map(operator_namespace, name, (metadata.namespace, metadata.name), data)
+
+
+def marked_bootstraps(config_maps: Iterable[KubeObject]) -> dict[str, str]:
+    """Return the UID of the EtcdCluster that each bootstrap marker names, by the hash of `spec.bootstrap.from`."""
+    contents = (config_map.raw.get("data") or {} for config_map in config_maps)
+    return {data[_SOURCE_KEY]: data.get(_UID_KEY, "") for data in contents if _SOURCE_KEY in data}
+
+
 def marked_tenant(config_map: KubeObject) -> str | None:
-    """Return the namespace that a tenant marker names, or None if the ConfigMap is a record."""
+    """Return the namespace that a tenant marker names, or None for any other ConfigMap."""
     tenant: str | None = (config_map.raw.get("data") or {}).get(_TENANT_KEY)
     return tenant
 
 
 def record_labels(namespace: str, cluster: str) -> dict[str, str]:
-    """Return the labels that select the records and tenant markers of an EtcdCluster."""
+    """Return the labels that select the records and markers of an EtcdCluster."""
     return {CLIENT_CLUSTER: cluster, CLIENT_NAMESPACE: namespace}
+
+
+def _config_map(namespace: str, name: str, cluster: tuple[str, str], data: Mapping[str, str]) -> Manifest:
+    labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(*cluster)}
+    metadata = {"name": name, "namespace": namespace, "labels": labels}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": dict(data)}
 
 
 def is_other_data_accepted(cluster: EtcdCluster) -> bool:

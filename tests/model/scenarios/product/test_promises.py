@@ -97,6 +97,35 @@ def test_orphaned_api_server_pod_does_not_follow_a_recreated_cluster(world: Simu
     world.run_until(lambda: world.is_ready(CLUSTER, "a"))
 
 
+@pytest.mark.parametrize("first_start", ["from the backup", "on retained volumes"])
+@pytest.mark.parametrize("has_binding", [False, True])
+def test_backup_that_stays_in_the_manifest_does_not_reset_the_data_again(
+    world: Simulation, first_start: str, has_binding: bool
+) -> None:
+    start_cluster(world)
+    start_api_server(world)
+    world.user.back_up("a-old")
+    world.settle()
+    if not has_binding:
+        world.user.delete(BINDING, "red")
+    world.user.delete(CLUSTER, "a")
+    world.user.remove_finalizers(CLUSTER, "a")
+    world.run(5)
+    if first_start == "from the backup":
+        world.user.delete_claims("a")
+        world.run(5)
+    world.user.create_cluster("a", bootstrap={"from": {"backupRef": {"name": "a-old"}}})
+    world.settle()
+    assert world.write("a")
+    world.run(10)
+
+    recreate_cluster(world)
+    assert "accept-data" in world.describe()
+    assert not world.leader("a")
+    world.user.accept_other_data("a")
+    world.run_until(lambda: world.is_ready(CLUSTER, "a"))
+
+
 def test_api_server_restarts_before_it_is_bound_to_accepted_data(world: Simulation) -> None:
     """Its watch cache would keep the old objects, because the revision has gone back."""
     start_cluster(world, "Provided")
@@ -359,12 +388,15 @@ def test_refused_tenant_does_not_inherit_the_keys_of_a_removed_tenant(world: Sim
     assert not world.is_ready(BINDING, "blue")
 
 
-def test_refused_client_gets_no_certificate_of_a_foreign_user(world: Simulation) -> None:
-    start_cluster(world, "Managed", accessControl=ACCESS_CONTROL)
+@pytest.mark.parametrize("is_enabled_first", [True, False])
+def test_refused_client_gets_no_certificate_of_a_foreign_user(world: Simulation, is_enabled_first: bool) -> None:
+    start_cluster(world, "Managed", accessControl={"enabled": is_enabled_first})
     world.user.add_root_user("a", READER)
     world.user.edit(
         CLUSTER, "a", clients=[{"name": READER, "permissions": [{"prefix": PUBLIC_PREFIX, "access": "Read"}]}]
     )
+    world.settle()
+    world.user.edit(CLUSTER, "a", accessControl=ACCESS_CONTROL)
     world.settle()
     assert not world.is_ready(CLUSTER, "a")
 

@@ -64,6 +64,8 @@ class Promises:
         for cluster in CLUSTERS:
             if leader := self._world.leader(cluster):
                 self._follow_cutover(cluster, leader.data)
+                if self._world.status("EtcdCluster", cluster).get("bootstrap"):
+                    self._ledger.chosen_backups.discard(cluster)
                 self._check_served_keys(cluster)
                 self._check_certificates(cluster, leader)
         for api_server in self._world.api_servers.values():
@@ -163,9 +165,14 @@ class Promises:
             self._ledger.give_up(lost)
 
     def _accept_bootstrap_from_backup(self, cluster: str, keys: Set[str]) -> None:
-        """A user who creates a cluster from a backup of a tenant's data gives up what that tenant wrote later."""
-        for acknowledged in self._ledger.of_tenant.values():
-            if acknowledged & keys:
+        """A user who chooses a backup of a tenant's data for a new cluster gives up what that tenant wrote later.
+
+        A backup that has merely stayed in the manifest is not chosen.
+        """
+        if cluster not in self._ledger.chosen_backups:
+            return
+        for tenant, acknowledged in self._ledger.of_tenant.items():
+            if any(f"/{tenant}-" in key for key in keys):
                 acknowledged &= keys
 
     def _check_restore_consent(self, cluster: str, request: RestoreRequest, lost: Set[str]) -> None:

@@ -63,8 +63,11 @@ class User:
         created = self._store.create(
             _with_defaults({"apiVersion": API_VERSION, "kind": kind, "metadata": metadata, "spec": spec})
         )
+        previous = self.specs.get((kind, name), {})
         self.specs[kind, name] = copy.deepcopy(created["spec"])
         if kind == "EtcdCluster":
+            if created["spec"]["bootstrap"].get("from") not in (None, previous.get("bootstrap", {}).get("from")):
+                self._ledger.chosen_backups.add(name)
             self._create_secrets(name)
             self._orphaned.discard(name)
         self._record_intent(created, is_new=True)
@@ -255,6 +258,7 @@ class User:
         self._create_secrets(cluster)
         self._orphaned.discard(cluster)
         self._ledger.deletable_volumes.discard(cluster)
+        self._ledger.chosen_backups.add(cluster)
         spec = {field: value for field, value in last_spec.items() if field != "bootstrap"}
         self.restore(name, source, newCluster={"name": cluster, "spec": spec})
 

@@ -123,6 +123,9 @@ async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> 
             await _execute_certificate_step(executor, step)
         case steps.RecordBootstrap():
             await _record_bootstrap(kube, raw, step)
+        case steps.CreateMarker():
+            with suppress(Conflict):
+                await kube.create(step.manifest)
         case steps.Annotate():
             metadata: Manifest = {"uid": step.uid, "annotations": dict(step.annotations), "labels": dict(step.labels)}
             await kube.patch(CLUSTER_KINDS[step.kind], namespace, step.name, {"metadata": metadata}, kind="merge")

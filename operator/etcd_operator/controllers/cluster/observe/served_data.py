@@ -15,6 +15,8 @@ from etcd_operator.core.apiserver.served_data import (
     ApiServer,
     ServedData,
     is_other_data_accepted,
+    is_record,
+    marked_bootstraps,
     marked_tenant,
     record_labels,
 )
@@ -46,7 +48,7 @@ async def read_api_server_uses(
     bindings = await cache.list_bindings(namespaces, (names.namespace, names.name), refresh=refresh)
     copies = filter(None, map(ServedData.from_status, bindings.items))
     records = {served.api_server: served for served in copies}
-    originals = (item for listed in lists for item in listed or () if marked_tenant(item) is None)
+    originals = (item for listed in lists for item in listed or () if is_record(item))
     records |= {served.api_server: served for served in map(ServedData.from_config_map, originals)}
     bound = set(map(ApiServer.of, bindings.items))
     unknown_bindings = bindings.oversized | bindings.forbidden
@@ -58,11 +60,12 @@ async def read_api_server_uses(
     # A former tenant's namespace does not count as unreadable. The operator's Role there may be gone for good.
     required = {settings.lease_namespace: markers, **dict(zip(namespaces, lists, strict=False))}
     unreadable = tuple(namespace for namespace, listed in required.items() if listed is None)
-    return ApiServerUses(items=tuple(uses), unreadable_namespaces=unreadable)
+    bootstraps = None if markers is None else marked_bootstraps(markers)
+    return ApiServerUses(items=tuple(uses), unreadable_namespaces=unreadable, bootstraps=bootstraps)
 
 
 async def _list_config_maps(reader: Reader, namespace: str, names: Names) -> list[KubeObject] | None:
-    """Return the cluster's records and tenant markers in a namespace, or None if they cannot be read."""
+    """Return the cluster's records and markers in a namespace, or None if they cannot be read."""
     try:
         listed = await reader.list(CONFIGMAPS, namespace, labels=record_labels(names.namespace, names.name))
     except (Forbidden, TooLarge):

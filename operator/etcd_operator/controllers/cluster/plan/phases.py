@@ -55,6 +55,7 @@ PREFLIGHT: Phase = (
     workload.halt_on_conflicting_records,
     workload.delete_superseded_objects,
     helpers.delete_outdated_helper_pods,
+    staging.mark_bootstrap_backup,
 )
 
 #: Switching to restored data and recovering the quorum both replace the etcd cluster. No later phase runs meanwhile.

@@ -239,6 +239,8 @@ class ApiServerUses:
 
     items: tuple[ApiServerUse, ...] = ()
     unreadable_namespaces: tuple[str, ...] = ()
+    #: By the hash of a `spec.bootstrap.from`, the UID of the EtcdCluster that had it first. `None` if not read.
+    bootstraps: Mapping[str, str] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from urllib.parse import urlsplit
 
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses, Observation
+from etcd_operator.controllers.cluster.state.observation import ApiServerUse, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
 from etcd_operator.core.apiserver.served_data import ServedData, describe_consent
@@ -20,7 +20,7 @@ from etcd_operator.core.problem import list_names, sentences
 
 def describe_refused_start(observed: Observation, desired: DesiredCluster) -> str | None:
     """Return why the cluster must not start empty or on its retained volumes, or `None` if it may."""
-    if observed.api_server_uses == ApiServerUses():
+    if not observed.api_server_uses.items and not observed.api_server_uses.unreadable_namespaces:
         return None
     if find_bootstrap_proof(observed).conflicts:
         return None  # Conflicting records stop the cluster, and do not show which data it would start with.
@@ -47,8 +47,17 @@ def describe_refused_start(observed: Observation, desired: DesiredCluster) -> st
     return _describe_refusal(observed, "The cluster does not start empty.", lambda served: False)
 
 
-def describe_refused_backup(observed: Observation, source_cluster_id: str) -> str | None:
-    """Return why a new cluster must not start from a backup of this etcd cluster ("" if unknown), or `None`."""
+def describe_refused_backup(observed: Observation, source_hash: str, source_cluster_id: str) -> str | None:
+    """Return why a new cluster must not start from its backup, or `None` if it may.
+
+    Args:
+        source_hash: The hash of `spec.bootstrap.from`.
+        source_cluster_id: The etcd cluster that the backup is from, or "" if that is unknown.
+    """
+    first_uid = (observed.api_server_uses.bootstraps or {}).get(source_hash)
+    if first_uid not in (None, observed.cluster.metadata.uid):
+        state = "The cluster does not start from the backup, because an earlier one had the same spec.bootstrap.from."
+        return _describe_refusal(observed, state, lambda served: False, backup="another backup")
     source = f"is from etcd cluster {source_cluster_id}" if source_cluster_id else "does not name its etcd cluster"
     return _describe_refusal(
         observed,
@@ -57,7 +66,9 @@ def describe_refused_backup(observed: Observation, source_cluster_id: str) -> st
     )
 
 
-def _describe_refusal(observed: Observation, state: str, is_continued: Callable[[ServedData], bool]) -> str | None:
+def _describe_refusal(
+    observed: Observation, state: str, is_continued: Callable[[ServedData], bool], backup: str = "a backup"
+) -> str | None:
     uses = observed.api_server_uses.items
     refused = [use for use in uses if not is_continued(use.served) and _may_connect(use, observed.names)]
     if not refused:
@@ -68,7 +79,7 @@ def _describe_refusal(observed: Observation, state: str, is_continued: Callable[
         state,
         f"An earlier EtcdCluster with this name had the data of {list_names(api_servers, limit=3)}, in etcd cluster "
         f"{list_names(cluster_ids, limit=3)}.",
-        "Set spec.bootstrap.from to a backup of that data, or bring its volumes back.",
+        f"Set spec.bootstrap.from to {backup} of that data, or bring its volumes back.",
         describe_consent(observed.cluster),
     )
 

@@ -115,6 +115,8 @@ def _action(step: steps.Step | steps.Check) -> str:
     match step:
         case steps.Apply() | steps.CopySecret():
             return f"apply {step.manifest['kind']} {step.manifest['metadata']['name']}"
+        case steps.CreateMarker():
+            return f"create ConfigMap {step.manifest['metadata']['name']} in the operator's namespace"
         case steps.IssueCA():
             return f"apply Secret {ca_secret_name(step.desired, step.side)}"
         case steps.IssueLeaf():

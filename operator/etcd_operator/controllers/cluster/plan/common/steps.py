@@ -110,6 +110,14 @@ class RecordBootstrap:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class CreateMarker:
+    """Create a ConfigMap that outlives the cluster in the operator's namespace, unless it exists."""
+
+    manifest: Manifest
+    reason: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Annotate:
     """Merge annotations and labels into an object that another controller created, such as a claim or a pod.
 
@@ -364,7 +372,8 @@ EtcdStep = MembershipStep | DowngradeStep | DisarmAlarm | Defragment | CommitDat
 VolumeStep = ExpandVolume | RetainVolume
 ClientStep = CopySecret | DeleteCopy | SetFinalizers
 CertificateStep = IssueCA | IssueLeaf | StoreRequestKeys | RequestCertificate
-Step = Apply | CertificateStep | RecordBootstrap | Annotate | SetOwners | Delete | VolumeStep | ClientStep | EtcdStep
+ObjectStep = Apply | CreateMarker | Annotate | SetOwners | Delete
+Step = ObjectStep | CertificateStep | RecordBootstrap | VolumeStep | ClientStep | EtcdStep
 
 
 class Operation(Enum):

@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.plan.common.admission import pod_checks, 
 from etcd_operator.controllers.cluster.plan.common.helper_pods import UNKNOWN_LOG_POSITION, last_entry
 from etcd_operator.controllers.cluster.plan.common.revisions import bump_for, highest_revision
 from etcd_operator.controllers.cluster.plan.common.shutdown import record_restore
-from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, Delete, Plan, Step
+from etcd_operator.controllers.cluster.plan.common.steps import Annotate, Apply, CreateMarker, Delete, Plan, Step
 from etcd_operator.controllers.cluster.plan.membership.changes import desired_member_names
 from etcd_operator.controllers.cluster.plan.restore.cutover import fail_if_forbidden, verify_restored_data
 from etcd_operator.controllers.cluster.plan.restore.relay import (
@@ -46,7 +46,9 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     describe_missing_backup,
     describe_unconfirmed_fence,
     describe_unrelated_backup,
+    downloaded_bootstrap_backups,
     hash_restore_request,
+    is_bootstrap_backup_skipped,
     next_retry_time,
     pending_restore_request,
     restore_request_problem,
@@ -68,6 +70,7 @@ from etcd_operator.controllers.cluster.resources.helpers.staging_pod import (
 from etcd_operator.controllers.cluster.resources.records import Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability
+from etcd_operator.core.apiserver.served_data import bootstrap_marker
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
 from etcd_operator.core.backup.store_access import with_identity, with_import
@@ -115,6 +118,22 @@ def _node_of(state: ClusterState, member: str) -> str:
     """Return the node that has the member's volume mounted, or "" if there is none."""
     pod = state.observed.objects.pods.get(member)
     return "" if pod is None or pod.is_terminating else pod.node
+
+
+def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
+    """Create the bootstrap marker (see `core.apiserver.served_data`) before the cluster starts.
+
+    Without earlier API servers, a restored backup needs none: it gives the data a new etcd cluster ID, and later
+    records have only that one. Retained volumes keep the ID, so a backup that they took precedence over needs one.
+    """
+    observed, source = state.observed, state.desired.spec.bootstrap.from_
+    uses = observed.api_server_uses
+    if source is None or uses.bootstraps is None or hash_restore_request(source) in uses.bootstraps:
+        return None
+    if not (is_bootstrap_backup_skipped(state) or (uses.items and downloaded_bootstrap_backups(state))):
+        return None
+    marker = bootstrap_marker(observed.cluster, hash_restore_request(source), observed.operator_namespace)
+    return Plan.of(CreateMarker(manifest=marker, reason="Recording spec.bootstrap.from, so that it is used only once."))
 
 
 def stage_restore(state: ClusterState) -> Plan | None:
