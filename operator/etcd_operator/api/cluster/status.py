@@ -235,7 +235,7 @@ class EtcdClusterStatus(ApiModel):
 
     ID: the members switched to the data of this request. ID/rollback: the request was rolled back. ID/abandoned: the
     request failed or was canceled before it changed any data. ID/replaced: the cluster had this etcd cluster ID before.
-    ID/source: a backup of the etcd cluster with this ID was restored. The list is also stored on the members'
+    ID.REVISION/source: a backup of that cluster was restored. The list is also stored on the members'
     PersistentVolumeClaims.
     """
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()

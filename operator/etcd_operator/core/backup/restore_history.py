@@ -7,11 +7,12 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID/rollback`: the request was rolled back.
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
-- `CLUSTER_ID/source`: the members were switched to a backup of the etcd cluster with this ID.
+- `CLUSTER_ID.REVISION/source`: the members were switched to a backup of this etcd cluster at this revision. An imported
+  snapshot names no cluster, and gets a unique placeholder.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 ABANDONED_SUFFIX = "/abandoned"
 REPLACED_SUFFIX = "/replaced"
@@ -50,7 +51,25 @@ def former_cluster_ids(history: Iterable[str]) -> frozenset[str]:
 
 def source_cluster_ids(history: Iterable[str]) -> frozenset[str]:
     """Return the IDs of the etcd clusters whose backups the cluster was created from or restored to."""
-    return frozenset(entry.removesuffix(SOURCE_SUFFIX) for entry in history if entry.endswith(SOURCE_SUFFIX))
+    return frozenset(cluster_id for cluster_id, _ in _sources(history))
+
+
+def restored_revision(history: Iterable[str], cluster_id: str) -> int | None:
+    """Return the highest revision of an etcd cluster from which a backup was restored, or None if none is known."""
+    revisions = (revision for source_id, revision in _sources(history) if source_id == cluster_id)
+    return max((int(revision) for revision in revisions if revision.isdecimal()), default=None)
+
+
+def source_entry(cluster_id: str, revision: int) -> str:
+    """Return the history entry for the backup that is restored."""
+    return f"{cluster_id}.{revision}{SOURCE_SUFFIX}"
+
+
+def _sources(history: Iterable[str]) -> Iterator[tuple[str, str]]:
+    for entry in history:
+        if entry.endswith(SOURCE_SUFFIX):
+            cluster_id, _, revision = entry.removesuffix(SOURCE_SUFFIX).partition(".")
+            yield cluster_id, revision
 
 
 def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:

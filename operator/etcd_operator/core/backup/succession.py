@@ -10,7 +10,13 @@ from dataclasses import dataclass
 from typing import Self
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.core.backup.restore_history import former_cluster_ids, source_cluster_ids, split_history
+from etcd_operator.core.backup.lineage import lineage
+from etcd_operator.core.backup.restore_history import (
+    former_cluster_ids,
+    restored_revision,
+    source_cluster_ids,
+    split_history,
+)
 from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
@@ -26,6 +32,7 @@ class Contents:
     name: str
     cluster_id: str = ""
     keys: int | None = None
+    revision: int | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
     is_accepted: bool = False
     #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
@@ -39,17 +46,24 @@ class Contents:
             name=backup.metadata.name,
             cluster_id=cluster_id,
             keys=backup.status.keys,
+            revision=backup.status.revision,
             is_accepted=is_accepted,
             history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
         )
 
     def continues(self, earlier: "Contents") -> bool:
         """Return whether this backup's data is known to descend from that of the earlier backup."""
-        former_ids, source_ids = former_cluster_ids(self.history), source_cluster_ids(self.history)
-        if earlier.cluster_id in (self.cluster_id, *source_ids):
+        if earlier.cluster_id == self.cluster_id:
             return True
-        foreign_sources = source_ids - former_ids - source_cluster_ids(earlier.history)
-        return earlier.cluster_id in former_ids and not foreign_sources
+        # The history has no order, so any foreign backup may have been restored last.
+        former_ids, source_ids = former_cluster_ids(self.history), source_cluster_ids(self.history)
+        foreign_sources = source_ids - former_ids - lineage(earlier.cluster_id, earlier.history)
+        return earlier.cluster_id in former_ids | source_ids and not foreign_sources
+
+    def was_undone(self, later_history: Iterable[str]) -> bool:
+        """Return whether a restore is known to have gone back to before this backup."""
+        restored = restored_revision(later_history, self.cluster_id)
+        return restored is not None and self.revision is not None and restored < self.revision
 
     def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
         """Return whether this backup is known to have less than `fraction` of the other's keys."""
@@ -75,16 +89,13 @@ def compare_backups(backups: Sequence[Contents]) -> Succession:
     start = max((index for index, backup in enumerate(backups) if backup.is_accepted), default=0)
     series, latest = backups[start:], backups[-1]
     related_ids = _related_cluster_ids(series)
-    # A restore undoes a collapse, so the backups of the cluster that it came from no longer show one.
-    restored_ids = source_cluster_ids(entry for backup in series for entry in backup.history)
-    continuous_ids = (related_ids - restored_ids) | {latest.cluster_id}
     references = {series[0].name} if series[0].is_accepted else set()
     # Without the largest backup, a collapse in several steps would expire its own evidence.
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
     return Succession(
-        held=_best_by_cluster_id(_find_held(series, related_ids, continuous_ids)),
+        held=_best_by_cluster_id(_find_held(series, related_ids)),
         deficient=_find_deficient(series, related_ids),
         references=frozenset(references),
     )
@@ -109,14 +120,13 @@ def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
     return frozenset(related)
 
 
-def _find_held(
-    series: Sequence[Contents], related_ids: frozenset[str], continuous_ids: frozenset[str]
-) -> list[Contents]:
+def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[Contents]:
     """Return the backups whose data the last one may lack, oldest first.
 
     A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
-    if it brings nearly all keys back. Otherwise, the restored backup may be one from after the collapse.
+    if it goes back to before the collapse was seen, and brings nearly all keys back.
     """
+    history = frozenset(entry for backup in series for entry in backup.history)
     held, smallest_later, smallest_since_restore = [], series[-1], series[-1]
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
@@ -125,7 +135,7 @@ def _find_held(
             held.append(backup)
         if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
-        if backup.cluster_id in continuous_ids:
+        if backup.cluster_id in related_ids and not backup.was_undone(history):
             smallest_since_restore = min(smallest_since_restore, backup, key=_key_count)
     return held[::-1]
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from model.scenarios.builders_restore import assert_restore_result, run_until_restore_state, spec
 from model.simulator.operator import Fault
@@ -50,6 +51,20 @@ def test_import_completes_only_after_the_source_alarms_are_disarmed(world: World
     assert_restore_result(world, "Completed", has={"imported"})
     assert not any(leader.data.applied.alarms for leader in world.etcd.leaders.values())
     world.settle()
+
+
+def test_imported_data_does_not_count_as_a_descendant_of_the_replaced_data(world: World) -> None:
+    """Otherwise, its backups would expire those of the replaced data."""
+    world.apply(spec())
+    world.settle()
+    assert world.cluster is not None
+    before = Contents(name="before", cluster_id=world.cluster["status"]["clusterID"])
+    store_snapshot(world)
+    request_import(world)
+    run_until_restore_state(world, "Completed")
+    status = world.cluster["status"]
+    after = Contents(name="after", cluster_id=status["clusterID"], history=frozenset(status["restoreHistory"]))
+    assert not after.continues(before)
 
 
 @pytest.mark.parametrize(

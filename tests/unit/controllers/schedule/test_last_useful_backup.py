@@ -106,17 +106,25 @@ def test_ordinary_changes_do_not_affect_retention(key_counts: list[int]) -> None
     assert (world.retained_keys(), world.is_paused()) == (key_counts[-1:], False)
 
 
-@pytest.mark.parametrize(("restored_keys", "is_paused"), [(900, False), (600, True)])
-def test_restore_ends_a_collapse_only_if_it_brings_the_keys_back(restored_keys: int, is_paused: bool) -> None:
+@pytest.mark.parametrize(
+    ("revision", "restored_keys", "is_paused"), [(1, 900, False), (1, 600, True), (2, 900, True), (3, 900, True)]
+)
+def test_restore_ends_a_collapse_only_if_it_brings_the_keys_back(
+    revision: int, restored_keys: int, is_paused: bool
+) -> None:
     world = Scheduled()
-    world.run(900, 0, 600)
-    world.switch_data("e2", "e1/replaced", "e1/source")
+    world.run(900, 0, 900)
+    world.switch_data("e2", "e1/replaced", f"e1.{revision}/source")
     world.run(restored_keys)
     assert world.is_paused() == is_paused
 
 
 @pytest.mark.parametrize("keys", [0, 5000])
-@pytest.mark.parametrize("history", [(), ("e1/replaced", "f0/source")], ids=["recreated", "foreign backup restored"])
+@pytest.mark.parametrize(
+    "history",
+    [(), ("e1/replaced", "f0/source"), ("e1/replaced", "e1/source", "e0/replaced", "f0/source")],
+    ids=["recreated", "foreign backup restored", "own and then foreign backup restored"],
+)
 def test_backups_of_unrelated_data_expire_nothing(history: tuple[str, ...], keys: int) -> None:
     world = Scheduled(keepLast=2)
     world.run(900, 901)
@@ -154,7 +162,7 @@ def test_restore_resumes_retention_and_empty_backups_still_expire_nothing(is_rec
     if is_recreated:
         world.switch_data("e2")
     world.run(0, 0, 0)
-    world.switch_data("e3", f"{world.cluster_id}/replaced", "e1/source")
+    world.switch_data("e3", f"{world.cluster_id}/replaced", "e1.2/source")
     world.run(902)
     assert (world.retained_keys(), world.is_paused()) == ([901, 0, 0, 0, 902], False)
 

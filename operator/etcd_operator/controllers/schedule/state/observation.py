@@ -67,7 +67,12 @@ class BackupRecord:
     @property
     def contents(self) -> Contents:
         return Contents(
-            name=self.name, cluster_id=self.cluster_id, keys=self.keys, is_accepted=self.accepted, history=self.history
+            revision=self.revision,
+            name=self.name,
+            cluster_id=self.cluster_id,
+            keys=self.keys,
+            is_accepted=self.accepted,
+            history=self.history,
         )
 
 

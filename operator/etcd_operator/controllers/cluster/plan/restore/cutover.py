@@ -36,7 +36,7 @@ from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgr
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, SOURCE_SUFFIX
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, source_entry
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp
@@ -181,8 +181,9 @@ def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
     """Return the entries that switching to the restored data adds to the restore history."""
     desired = state.desired
     entries = {restore.key}
-    if restore.source_cluster_id:
-        entries.add(restore.source_cluster_id + SOURCE_SUFFIX)
+    if not restore.rollback:
+        # Without a source, the new cluster ID would look like that of a quorum recovery, which keeps the data.
+        entries.add(source_entry(restore.source_cluster_id or f"unknown-{restore.directory_id}", restore.revision))
     if desired.bootstrapped:
         return entries | {desired.cluster_id + REPLACED_SUFFIX}
     if source := desired.spec.bootstrap.from_:
