@@ -242,6 +242,15 @@ def test_client_is_refused_before_access_control_is_enabled(world: World) -> Non
     assert "etcd user reports exists" in condition(world, "Ready")["message"]
 
 
+def test_cluster_is_not_ready_while_it_cannot_check_a_name(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply(world, enabled=False)
+    fail(monkeypatch, "auth_status", error_from("DEADLINE_EXCEEDED", ""))
+    world.apply(controlled(REPORTS, enabled=False))
+    run(world, 10)
+    assert not secrets_of_reports(world)
+    assert condition(world, "Ready")["status"] == "False"
+
+
 def test_client_keeps_its_certificate_for_a_user_that_is_added_without_access_control(world: World) -> None:
     apply(world, REPORTS, enabled=False)
     add_foreign_user(world, "reports")

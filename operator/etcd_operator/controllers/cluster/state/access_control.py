@@ -270,6 +270,13 @@ def clients_with_certificates(state: ClusterState) -> list[ClientAccess]:
     return [client for name, client in clients_by_name(state).items() if name not in withheld]
 
 
+def depends_on_users(state: ClusterState) -> bool:
+    """Whether the operator manages etcd's users, or withholds a client's certificate because of them."""
+    if state.desired.wants_access_control or state.desired.access:
+        return True
+    return not all(_may_have_certificate(state, user) for user in _client_users(state))
+
+
 def _may_have_certificate(state: ClusterState, user: User) -> bool:
     if user.refusal:
         return False
@@ -318,15 +325,13 @@ def _compaction_blocker(state: ClusterState) -> str | None:
 def access_control_problem(state: ClusterState) -> str | None:
     """Describe what the owner of the cluster must change. A tenant's binding with a bad prefix is not included."""
     desired, error = state.desired, state.observed.auth_error
-    clients = _client_users(state)
-    is_withholding = not all(_may_have_certificate(state, user) for user in clients)
-    if not desired.bootstrapped or not (desired.wants_access_control or desired.access or is_withholding):
+    if not desired.bootstrapped or not depends_on_users(state):
         return None
     if desired.wants_access_control and desired.access is None and (blocker := start_blocker(state)):
         return sentences("Access control is not enabled.", blocker)
     if error is not None and error.kind in (ErrorKind.AUTH, ErrorKind.OTHER):
         return f"Cannot read etcd's users and roles: {error.message}. Check them with 'etcdctl role list'."
-    return sentences(*(user.refusal for user in clients), _compaction_blocker(state)) or None
+    return sentences(*(user.refusal for user in _client_users(state)), _compaction_blocker(state)) or None
 
 
 def are_clients_kept_out(state: ClusterState) -> bool:

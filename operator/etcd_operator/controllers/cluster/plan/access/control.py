@@ -186,7 +186,7 @@ def wait_for_access_control(state: ClusterState) -> Plan | None:
     This matters when a request to etcd has failed and is about to be repeated.
     """
     desired, store = state.desired, state.observed.auth
-    if not (desired.wants_access_control or desired.access) or not desired.bootstrapped:
+    if not desired.bootstrapped or not access_control.depends_on_users(state):
         return None
     if not state.membership.confirmed or access_control.access_control_problem(state):
         return None
