@@ -39,6 +39,8 @@ def plan_switching(observed: Observation) -> Plan:
         return _blocked(f"{subject} does not respond", observed.target_error, "Do not lift the source's fence.")
     if not observed.is_target_fenced:
         return _blocked(f"{subject} no longer has the verified copy", _MANUAL_LIFT_HINT)
+    if observed.cluster.metadata.deletion_timestamp:
+        return abort(observed, MigrationReason.TARGET_CHANGED, f"{subject} is being deleted.")
     if cause := describe_restore_failure(observed):
         return abort(observed, MigrationReason.RESTORE_FAILED, cause)
     comparison = compare(observed, needs_proof=True)
