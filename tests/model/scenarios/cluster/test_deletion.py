@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.controllers.cluster.controller.finalizer import REBIND_GRACE_SECONDS
 from etcd_operator.core.kube.names import CLUSTER_ID, GROUP
 from model.scenarios.builders import condition, inject_fault_at, run, spec, steady_cluster
 from model.scenarios.builders_access import bind
@@ -47,9 +48,15 @@ def remaining_kinds(world: World) -> set[str]:
     return {item["kind"] for item in world.store.all()} - {"Node", "PersistentVolume", "ApiServerBinding"}
 
 
+def run_past_grace_period(world: World) -> None:
+    run(world, 2)
+    world.tick(REBIND_GRACE_SECONDS)
+    run(world, 8)
+
+
 def finish_deletion(world: World) -> None:
     world.delete("ApiServerBinding", "api")
-    run(world, 12)
+    run_past_grace_period(world)
     assert world.cluster is None
 
 
@@ -155,7 +162,7 @@ def test_deletion_finishes_after_a_fault_at_any_write(fault: Fault) -> None:
         run_without_operator(world)
         world.delete("ApiServerBinding", "api")
         was_injected = inject_fault_at(world, position, fault)
-        run(world, 8)
+        run_past_grace_period(world)
         assert not remaining_kinds(world)
         if not was_injected:
             break
@@ -261,7 +268,8 @@ def test_foreground_deletion_right_after_the_binding_leaves_nothing(writes_befor
             world.store.collect_garbage()
 
     world.operator.kube.before_write = delete_cluster
-    run(world, 12)
+    run(world, 4)
+    run_past_grace_period(world)
     assert not remaining_kinds(world)
 
 
@@ -288,7 +296,7 @@ def test_deleted_binding_delays_the_deletion_only_while_it_reverts(finalizer: st
     world.edit("ApiServerBinding", "api", {"metadata": {"finalizers": [finalizer]}})
     world.delete("ApiServerBinding", "api")
     world.delete("EtcdCluster", "a")
-    run(world, 4)
+    run_past_grace_period(world)
     assert (world.cluster is not None) == waits
 
 

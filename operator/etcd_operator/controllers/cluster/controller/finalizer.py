@@ -44,6 +44,8 @@ from etcd_operator.runtime.controller import Context
 
 log = structlog.get_logger(__name__)
 
+#: How long a deletion waits after its last binding is gone. `kubectl replace --force` deletes a binding only briefly.
+REBIND_GRACE_SECONDS = 15.0
 #: How long a failing cleanup blocks the deletion of an EtcdCluster.
 CLEANUP_TIMEOUT_SECONDS = 60.0
 
@@ -62,11 +64,15 @@ class ClusterFinalizer:
         """Whether a binding still uses the deleted EtcdCluster, and its namespace is not terminating."""
         if not await find_accepted_bindings(self._cache, self._watch_namespaces, raw, refresh=True):
             return False
+        # A terminating namespace deletes the in-use ConfigMap. While it exists, there is no need to ask.
+        namespace = raw["metadata"]["namespace"]
+        return await self.was_in_use(raw) or not await is_namespace_terminating(self._kube, namespace)
+
+    async def was_in_use(self, raw: Manifest) -> bool:
+        """Whether a binding used the EtcdCluster until its deletion, or while the deletion waited."""
         names = self._names(KubeObject(raw))
         in_use = await self._kube.get(CONFIGMAPS, names.namespace, names.in_use)
-        # A terminating namespace deletes the ConfigMap. While it exists, there is no need to ask.
-        is_intact = in_use is not None and not KubeObject(in_use).is_terminating
-        return is_intact or not await is_namespace_terminating(self._kube, names.namespace)
+        return in_use is not None and not KubeObject(in_use).is_terminating
 
     async def finalize(self, raw: Manifest) -> None:
         """Delete what the garbage collector does not, and remove the finalizer. Raises `KubeError`."""

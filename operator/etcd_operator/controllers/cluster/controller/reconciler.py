@@ -21,6 +21,7 @@ from etcd_operator.controllers.cluster.controller.cache_trust import CacheTrust
 from etcd_operator.controllers.cluster.controller.confirmation import is_creation_status, needs_confirmation
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import (
+    REBIND_GRACE_SECONDS,
     ClusterFinalizer,
     CopiesFinalizer,
     release_terminating_namespace,
@@ -115,6 +116,8 @@ class ClusterMemory(Memory):
     turn: Turn = field(default_factory=Turn)
     #: No object can be created in a terminating namespace.
     namespace_terminating: bool = False
+    #: Since when no binding has used the deleted cluster, in monotonic seconds.
+    unbound_since: float | None = None
     failed_writes: FailedWrites = field(default_factory=FailedWrites)
     etcd_requests: RecentRequests = field(default_factory=RecentRequests)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
@@ -216,8 +219,14 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         """Reconcile as usual while a binding uses the cluster. Then clean up, with one finalizer at a time."""
         if CLUSTER_FINALIZER in raw["metadata"].get("finalizers", ()):
             if not memory.namespace_terminating and await self._finalizer.must_wait(raw):
+                memory.unbound_since = None
                 result = await self._sync_live(memory, raw)
                 return Result(requeue_after=0.0) if memory.namespace_terminating else result
+            if memory.unbound_since is None:
+                memory.unbound_since = self._clock.monotonic()
+            remaining = memory.unbound_since + REBIND_GRACE_SECONDS - self._clock.monotonic()
+            if remaining > 0 and not memory.namespace_terminating and await self._finalizer.was_in_use(raw):
+                return Result(requeue_after=min(remaining, FINALIZE_POLL_SECONDS))
             await self._finalizer.finalize(raw)
             return Result(requeue_after=0.0)
         self._fleet.forget(memory.key.namespace, memory.key.name)
