@@ -76,6 +76,8 @@ class BindingMemory(Memory):
 
     #: Whether the last reconcile wrote something, or needed more than the watch cache to find its outcome.
     needs_live_read: bool = False
+    #: Whether this process has ensured the tenant marker. It is lost if the operator's namespace is recreated.
+    is_tenant_marked: bool = False
     #: Recent drift corrections as (time, actor), by node. The node is "" for a workload.
     corrections: dict[str, deque[tuple[float, str]]] = field(default_factory=dict)
     #: Digest of the last configuration applied to the workload. Replacing a workload drops its annotations.
@@ -125,7 +127,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if memory.needs_live_read or "migration" in KubeObject(raw).spec:
             return None
         observed = await self._observe(memory, raw, refresh=False)
-        if served_data.record_to_write(observed):
+        if served_data.record_to_write(observed) or _must_mark_tenant(memory, observed):
             return None
         desired = client_config.desired_client_config(observed)
         problem = rules.find_problem(observed, desired)
@@ -146,6 +148,9 @@ class ApiServerBindingController(BaseController[BindingMemory]):
                 await self._executor.patch_workload(observed, patch)
                 return Result(requeue_after=0.0)
             observed = await self._record_served_data(observed)
+            if observed.data_record and _must_mark_tenant(memory, observed):
+                await self._executor.mark_tenant(observed.data_record)
+                memory.is_tenant_marked = True
         except (Forbidden, Invalid) as error:
             rejection = _rejected(error)
         if observed.binding.spec.migration is not None:
@@ -525,6 +530,11 @@ def _is_claim_published(observed: Observation, desired: EtcdClientConfig) -> boo
     published = observed.binding.status
     is_uid_published = observed.control_plane is not None and published.cluster_uid == observed.control_plane.uid
     return is_uid_published and published.arguments == desired.arguments
+
+
+def _must_mark_tenant(memory: BindingMemory, observed: Observation) -> bool:
+    has_record = observed.data_record is not None
+    return has_record and client_config.is_cross_namespace(observed) and not memory.is_tenant_marked
 
 
 def _has_nothing_to_write(observed: Observation, desired: EtcdClientConfig) -> bool:

@@ -78,10 +78,14 @@ class Executor:
 
     async def record_served_data(self, served: ServedData) -> None:
         """Write the record. The tenant marker comes first, because the binding reads only the record."""
+        await self.mark_tenant(served)
+        await self._kube.apply(served.to_config_map())
+
+    async def mark_tenant(self, served: ServedData) -> None:
+        """Create the record's tenant marker if it needs one and has none."""
         if marker := served.to_tenant_marker(self._operator_namespace):
             with suppress(Conflict):
                 await self._kube.create(marker)
-        await self._kube.apply(served.to_config_map())
 
     async def patch_record(self, observed: Observation, patch: Manifest) -> None:
         """Patch the ConfigMap with the API server's records. Raises `Conflict` if it changed since it was read."""

@@ -38,7 +38,8 @@ def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> 
         return None
     cause = (
         f"{cluster_name(observed)} was created again with other data, so the API server is not changed. If it"
-        f" has reconnected by itself, stop it. Restore a backup of etcd cluster {served.cluster_id} into it."
+        f" has reconnected by itself, stop it. Restore a backup of etcd cluster {served.cluster_id} into the"
+        " EtcdCluster."
     )
     return Problem(reason=Reason.CLUSTER_ID_MISMATCH, message=sentences(state, cause, describe_consent(cluster)))
 
@@ -75,6 +76,8 @@ def restart_patch(observed: Observation) -> Manifest | None:
         return None
     is_restarted = workload.template.annotations.get(CLUSTER_ID) == record.cluster_id
     if is_restarted or served.is_ancestor_of(cluster_lineage(cluster.status)):
+        return None
+    if not _is_configured_for_cluster(observed):
         return None
     template = {"metadata": {"annotations": {CLUSTER_ID: record.cluster_id}}}
     return {"metadata": {"resourceVersion": workload.metadata["resourceVersion"]}, "spec": {"template": template}}
