@@ -7,8 +7,11 @@ import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import Resource
-from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
+from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, marked_bootstraps
+from etcd_operator.core.backup.restore_history import source_cluster_ids
 from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
+from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.runtime.settings import Settings
 from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
 from model.scenarios.restore.test_new_cluster import from_backup
 from model.simulator.operator import StoreKube
@@ -156,7 +159,7 @@ def test_cluster_starts_from_a_backup_of_the_served_data(world: World, was_resto
     world.settle()
 
     assert world.cluster is not None
-    assert f"{lost_cluster_id(world)}/source" in world.cluster["status"]["restoreHistory"]
+    assert lost_cluster_id(world) in source_cluster_ids(world.cluster["status"]["restoreHistory"])
 
 
 def test_unrelated_backup_waits_for_consent(world: World) -> None:
@@ -167,6 +170,13 @@ def test_unrelated_backup_waits_for_consent(world: World) -> None:
     accept(world)
     world.settle()
     assert world.restore["phase"] == "Completed"
+
+
+def test_backup_is_not_used_up_by_a_cluster_that_only_downloaded_it(world: World) -> None:
+    record(world, "abc")
+    world.apply(spec(1, bootstrap=from_backup("old")))
+    assert_held(world)
+    assert not marked_bootstraps(map(KubeObject, world.store.all("ConfigMap")))
 
 
 def test_removing_the_backup_from_the_spec_does_not_start_an_empty_cluster(world: World) -> None:
@@ -194,7 +204,12 @@ def test_api_server_that_appears_during_the_bootstrap_stops_it(world: World) -> 
     assert world.restore["phase"] == "Completed"
 
 
-def test_unreadable_records_hold_the_cluster(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_listed", [True, False], ids=["tenant", "former tenant"])
+def test_unreadable_records_hold_the_cluster(world: World, monkeypatch: pytest.MonkeyPatch, is_listed: bool) -> None:
+    served = ServedData(api_server=ApiServer.of(binding(MANUAL, "tenant")), cluster_id="1")
+    marker = served.to_tenant_marker(Settings().lease_namespace)
+    assert marker is not None
+    world.store.create(marker)
     list_objects = StoreKube.list
 
     async def forbid_tenant(kube: StoreKube, resource: Resource, namespace: str, **options: Any) -> list[Manifest]:
@@ -203,11 +218,12 @@ def test_unreadable_records_hold_the_cluster(world: World, monkeypatch: pytest.M
         return await list_objects(kube, resource, namespace, **options)
 
     monkeypatch.setattr(StoreKube, "list", forbid_tenant)
-    world.apply(spec(1, access={"bindingNamespaces": ["tenant"]}))
+    world.apply(spec(1, access={"bindingNamespaces": ["tenant"] if is_listed else []}))
     run(world, 10)
 
     assert not world.etcd.processes
     assert "namespace tenant" in condition(world, "Degraded")["message"]
+    assert ACCEPT_DATA in condition(world, "Degraded")["message"]
 
 
 def delete_cluster(world: World) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.runtime.controller import Key
 from model.simulator.product.promises import PUBLIC_PREFIX, READER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, ClientCA
@@ -71,9 +72,17 @@ def test_api_server_does_not_follow_a_recreated_cluster(
     assert not world.is_ready(BINDING, "red")
 
 
-def test_api_server_does_not_follow_a_recreated_cluster_that_omits_its_namespace(world: Simulation) -> None:
+@pytest.mark.parametrize("is_reinstalled", [False, True])
+def test_api_server_does_not_follow_a_recreated_cluster_that_omits_its_namespace(
+    world: Simulation, is_reinstalled: bool
+) -> None:
     start_cluster(world)
     start_api_server(world)
+    if is_reinstalled:
+        world.faults.stop_operator()
+        world.store.delete("ConfigMap", "etcd-tenant.ns.a.red")
+        world.faults.end_all()
+        world.run(5)
     world.user.delete_namespace("ns")
     world.settle()
     world.user.create_cluster("a", access={"bindingNamespaces": []})
@@ -161,6 +170,7 @@ def test_deletion_keeps_waiting_while_an_object_is_replaced(world: Simulation, k
     world.settle()
     world.user.delete(kind, "red")
     if kind == BINDING:
+        world.run(2, seconds=2)
         world.user.apply_again(BINDING, "red")
     world.run(6, seconds=10)
     world.user.sync_api_server("red")
@@ -183,11 +193,19 @@ def test_tenant_leaves_one_object_outside_its_namespace(world: Simulation) -> No
     assert world.is_ready(CLUSTER, "a")
 
 
-def test_deleting_the_target_aborts_a_cutover_although_the_deletion_waits(world: Simulation) -> None:
+@pytest.mark.parametrize("phase", ["Copying", "Switching"])
+def test_deleting_the_target_aborts_a_cutover_although_the_deletion_waits(world: Simulation, phase: str) -> None:
     fenced_migration(world)
+    check_status = world.queue.on_reconciled
+
+    def delete_target(key: Key) -> None:
+        check_status(key)
+        if world.phase("EtcdMigration", MIGRATION) == phase:
+            world.user.delete(CLUSTER, "b")
+
     world.store.patch(CLUSTER, "b", {"metadata": {"finalizers": ["example.com/wait"]}})
-    world.user.delete(CLUSTER, "b")
-    world.run(30)
+    world.queue.on_reconciled = delete_target
+    world.run(60)
     assert not world.source.fences
 
 

@@ -36,11 +36,15 @@ async def read_api_server_uses(
     kube: Kube, cache: WatchCache, settings: Settings, live: ObservedObjects, *, refresh: bool
 ) -> ApiServerUses:
     """Read the records of present and former tenants, unless the cluster has started already. Raises `KubeError`."""
-    if live.cluster.status.bootstrap is not None or is_other_data_accepted(live.cluster):
+    if live.cluster.status.bootstrap is not None:
         return ApiServerUses()
     names, namespaces = live.names, binding_namespaces(live.raw, settings.watch_namespaces)
     reader = kube if refresh else cache
     markers = await _list_config_maps(reader, settings.lease_namespace, names)
+    bootstraps = None if markers is None else marked_bootstraps(markers)
+    without_records = ApiServerUses(bootstraps=bootstraps, marker_namespace=settings.lease_namespace)
+    if is_other_data_accepted(live.cluster):
+        return without_records
     marked = {tenant for config_map in markers or () if (tenant := marked_tenant(config_map))}
     former_tenants = sorted(filter(_OBJECT_NAME.fullmatch, marked.difference(namespaces)))
     tenants = (*namespaces, *former_tenants[:MAX_FORMER_TENANTS])
@@ -57,11 +61,9 @@ async def read_api_server_uses(
         for api_server, served in records.items()
     ]
     uses[:MAX_WORKLOAD_READS] = await asyncio.gather(*(_with_workload(kube, use) for use in uses[:MAX_WORKLOAD_READS]))
-    # A former tenant's namespace does not count as unreadable. The operator's Role there may be gone for good.
-    required = {settings.lease_namespace: markers, **dict(zip(namespaces, lists, strict=False))}
+    required = {settings.lease_namespace: markers, **dict(zip(tenants, lists, strict=True))}
     unreadable = tuple(namespace for namespace, listed in required.items() if listed is None)
-    bootstraps = None if markers is None else marked_bootstraps(markers)
-    return ApiServerUses(items=tuple(uses), unreadable_namespaces=unreadable, bootstraps=bootstraps)
+    return replace(without_records, items=tuple(uses), unreadable_namespaces=unreadable)
 
 
 async def _list_config_maps(reader: Reader, namespace: str, names: Names) -> list[KubeObject] | None:

@@ -235,12 +235,13 @@ class ApiServerUse:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ApiServerUses:
-    """The API servers in the allowed namespaces, and the namespaces whose records cannot be read."""
+    """The API servers of present and former tenants, the namespaces that cannot be read, and the bootstrap markers."""
 
     items: tuple[ApiServerUse, ...] = ()
     unreadable_namespaces: tuple[str, ...] = ()
     #: By the hash of a `spec.bootstrap.from`, the UID of the EtcdCluster that had it first. `None` if not read.
     bootstraps: Mapping[str, str] | None = None
+    marker_namespace: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -17,6 +17,11 @@ from etcd_operator.core.kube.names import Names
 from etcd_operator.core.kube.views import Pod, Workload
 from etcd_operator.core.problem import list_names, sentences
 
+_OUTDATED_RECORD_HINT = (
+    "Without a binding, that ID was not updated by later restores. Do not choose an older backup to match it: if this "
+    "is the API server's newest data, accept it instead."
+)
+
 
 def describe_refused_start(observed: Observation, desired: DesiredCluster) -> str | None:
     """Return why the cluster must not start empty or on its retained volumes, or `None` if it may."""
@@ -30,8 +35,7 @@ def describe_refused_start(observed: Observation, desired: DesiredCluster) -> st
         return (
             "The cluster does not start, because it cannot check whether an API server used an earlier EtcdCluster "
             f"with this name. The ConfigMaps in namespace {list_names(unreadable)} are too large or forbidden. Delete "
-            "the large ones, grant the permission to list them, or remove the namespace from "
-            "spec.access.bindingNamespaces."
+            f"the large ones, or grant the permission to list them. {describe_consent(observed.cluster)}"
         )
     if desired.bootstrapped:
         ancestors = lineage(desired.cluster_id, desired.restore_history)
@@ -56,7 +60,7 @@ def describe_refused_backup(observed: Observation, source_hash: str, source_clus
     """
     first_uid = (observed.api_server_uses.bootstraps or {}).get(source_hash)
     if first_uid not in (None, observed.cluster.metadata.uid):
-        state = "The cluster does not start from the backup, because an earlier one had the same spec.bootstrap.from."
+        state = "The cluster does not start from the backup, because it had this spec.bootstrap.from before."
         return _describe_refusal(observed, state, lambda served: False, backup="another backup")
     source = f"is from etcd cluster {source_cluster_id}" if source_cluster_id else "does not name its etcd cluster"
     return _describe_refusal(
@@ -80,6 +84,7 @@ def _describe_refusal(
         f"An earlier EtcdCluster with this name had the data of {list_names(api_servers, limit=3)}, in etcd cluster "
         f"{list_names(cluster_ids, limit=3)}.",
         f"Set spec.bootstrap.from to {backup} of that data, or bring its volumes back.",
+        None if all(use.has_binding for use in refused) else _OUTDATED_RECORD_HINT,
         describe_consent(observed.cluster),
     )
 

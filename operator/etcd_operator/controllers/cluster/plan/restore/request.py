@@ -345,20 +345,13 @@ def describe_cutover_blocker(state: ClusterState) -> str | None:
 
 def describe_unrelated_backup(state: ClusterState) -> str | None:
     """Describe why a new cluster must not start from the backup that it has downloaded, or return `None`."""
-    source = state.desired.spec.bootstrap.from_
-    if source is None:
+    restore, source = state.desired.restore, state.desired.spec.bootstrap.from_
+    if restore is None or restore.phase != "Staging" or source is None or state.desired.bootstrapped:
         return None
-    source_hash, backups = hash_restore_request(source), downloaded_bootstrap_backups(state)
+    source_hash = hash_restore_request(source)
+    backups = filter(None, (staging_volume_of(state, restore, member).backup for member in restore.members))
     refusals = (describe_refused_backup(state.observed, source_hash, backup.cluster_id) for backup in backups)
     return next(filter(None, refusals), None)
-
-
-def downloaded_bootstrap_backups(state: ClusterState) -> list[DownloadedBackup]:
-    """Return what the staging pods of a new cluster have downloaded so far."""
-    restore = state.desired.restore
-    if restore is None or restore.phase != "Staging" or not state.desired.awaits_backup:
-        return []
-    return list(filter(None, (staging_volume_of(state, restore, member).backup for member in restore.members)))
 
 
 def next_retry_time(pod: Pod, restore: Restore, now: datetime) -> datetime:

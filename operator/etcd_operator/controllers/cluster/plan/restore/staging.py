@@ -42,13 +42,12 @@ from etcd_operator.controllers.cluster.plan.restore.request import (
     MAX_STAGING_RETRY_DELAY,
     DownloadedBackup,
     StagingVolume,
+    bootstrap_history_entry,
     describe_cutover_blocker,
     describe_missing_backup,
     describe_unconfirmed_fence,
     describe_unrelated_backup,
-    downloaded_bootstrap_backups,
     hash_restore_request,
-    is_bootstrap_backup_skipped,
     next_retry_time,
     pending_restore_request,
     restore_request_problem,
@@ -126,13 +125,15 @@ def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
     Without earlier API servers, a restored backup needs none: it gives the data a new etcd cluster ID, and later
     records have only that one. Retained volumes keep the ID, so a backup that they took precedence over needs one.
     """
-    observed, source = state.observed, state.desired.spec.bootstrap.from_
-    uses = observed.api_server_uses
+    observed, desired = state.observed, state.desired
+    source, uses = desired.spec.bootstrap.from_, observed.api_server_uses
     if source is None or uses.bootstraps is None or hash_restore_request(source) in uses.bootstraps:
         return None
-    if not (is_bootstrap_backup_skipped(state) or (uses.items and downloaded_bootstrap_backups(state))):
+    is_skipped = desired.bootstrapped and bootstrap_history_entry(source) not in desired.restore_history
+    is_switching = desired.awaits_backup and desired.restore is not None and desired.restore.phase == "Stopping"
+    if not (is_skipped or (is_switching and uses.items)):
         return None
-    marker = bootstrap_marker(observed.cluster, hash_restore_request(source), observed.operator_namespace)
+    marker = bootstrap_marker(observed.cluster, hash_restore_request(source), uses.marker_namespace)
     return Plan.of(CreateMarker(manifest=marker, reason="Recording spec.bootstrap.from, so that it is used only once."))
 
 
