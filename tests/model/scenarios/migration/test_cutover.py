@@ -157,13 +157,14 @@ def test_source_stays_fenced_if_the_target_is_deleted_after_the_commit() -> None
     assert world.source.fences
 
 
-def test_cutover_finishes_while_the_deletion_of_the_target_waits() -> None:
+def test_cutover_aborts_before_it_opens_a_target_whose_deletion_waits() -> None:
     world = migration_in("Switching")
     bind(world, "api", "/registry", arguments=["--etcd-servers=https://a.ns.svc:2379"])
     world.step_target()
     world.delete("EtcdCluster", "a")
     assert world.cluster is not None
-    world.assert_completed()
+    world.run_until(lambda: world.status.phase == "Aborted", seconds=2)
+    assert not world.source.fences
 
 
 def test_node_that_fails_after_the_commit_delays_only_the_completion() -> None:
