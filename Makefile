@@ -15,7 +15,7 @@ demo: ## Run the demo on a local cluster (requires root).
 test: ## Run the default test tier. ARGS selects layers or areas, for example ARGS=unit.
 	hack/test $(ARGS)
 
-test-all: ## Run all tests, including the slow ones. Accepts ARGS.
+test-all: ## Also run the slow tests, but not the platform tests. Accepts ARGS.
 	hack/test all $(ARGS)
 
 lint: ## Check style, imports, generated files and types.

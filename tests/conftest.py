@@ -26,11 +26,13 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(tryfirst=True)  # The markers must exist before pytest evaluates `-m`.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Add the area markers. Mark the cases of a `sampled` test as slow, except for the first and every Nth after it."""
+    """Add the area markers. Mark platform tests as slow, and all but every Nth case of a `sampled` test."""
     cases: Counter[str] = Counter()
     for item in items:
         for area in areas_of(item.path):
             item.add_marker(area)
+        if item.get_closest_marker("platform"):
+            item.add_marker("slow")
         if sampled := item.get_closest_marker("sampled"):
             function = item.nodeid.partition("[")[0]
             if cases[function] % sampled.kwargs["every"]:

@@ -48,3 +48,16 @@ jobs:
       run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
     - name: Run the tests as root, which the local cluster requires
       run: sudo hack/test --no-skip ${TIER:+"$TIER"}
+
+  platforms:
+    name: hack/test platforms
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - name: Install prerequisites
+      run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
+    - run: sudo hack/test --no-skip platforms

@@ -1,6 +1,8 @@
-"""`hack/test`: run the project's checks layer by layer, and stop at the first layer that fails.
+"""`hack/test`: run the project's checks layer by layer.
 
-The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type check.
+The default tier stops at the first layer that fails. The tiers `all` and `platforms` take long, so they report every
+failure. The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type
+check.
 """
 
 import argparse
@@ -15,10 +17,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from devtools import environment
+from devtools import environment, results
 from devtools.areas import AREAS
 from devtools.project import ROOT
 from localcluster.build import debian
+from localcluster.build.cache import cache_dir, digest
 from localcluster.host import host_changes, prerequisites
 from localcluster.progress import Progress
 
@@ -50,12 +53,21 @@ PYTEST = (sys.executable, "-m", "pytest")
 #: pytest's exit code when it selects no test.
 NO_TESTS_COLLECTED = 5
 
+#: The `pytest -m` expression of each tier.
+TIERS = {"default": "not slow", "all": "not platform", "platforms": "platform"}
+#: Changes to other paths, such as the documentation, do not outdate the results of a run.
+CODE_PATHS = ("operator", "crds", "deploy", "hack", "tests", "pyproject.toml", "constraints.txt", "Containerfile")
+
+SOAK_MINUTES = 60.0
 #: Time that a soak may take beyond `--minutes`, to create the cluster, let it recover, and check the history.
 SOAK_MARGIN_SECONDS = 1200
 
 EXAMPLES = """examples:
   hack/test                       the default tier
   hack/test all                   also the slow tests and every crash point
+  hack/test all --resume          only the tests that failed or did not run last time
+  hack/test platforms             other versions, networks, control planes and controllers
+  hack/test all --minutes 50      a part of a tier; continue it with --resume
   hack/test all restore           one area, in all layers
   hack/test all model tls         one area in one layer
   hack/test unit -- -k quorum -x  pass arguments to pytest, which then runs in one process
@@ -70,11 +82,14 @@ class Options:
     Attributes:
         layers: Layers in the order in which they run.
         markers: Expression for `pytest -m`.
-        filtered: Whether areas or pytest arguments narrow the selection, which can leave a layer empty.
+        filtered: Whether the tier, areas or pytest arguments narrow the selection, which can leave a layer empty.
         arguments: Additional pytest arguments.
         variables: Environment variables for the tests.
         keep: Whether the local clusters stay up after the run.
         may_skip: Whether a layer that this host cannot run is skipped. Otherwise it fails.
+        keep_going: Whether the later layers run after a failure.
+        resume: Whether the tests that passed in the last run with this selection are left out.
+        stop_at: The Unix time after which no test starts, if any.
     """
 
     layers: Sequence[str]
@@ -84,6 +99,19 @@ class Options:
     variables: dict[str, str]
     keep: bool
     may_skip: bool
+    keep_going: bool
+    resume: bool
+    stop_at: float | None
+
+    @property
+    def record(self) -> Path:
+        """The file with the results of the last run with this selection in this checkout."""
+        selection = digest(str(ROOT), *self.layers, self.markers, *self.arguments)
+        return cache_dir() / "test-results" / f"{selection}.jsonl"
+
+    @property
+    def is_out_of_time(self) -> bool:
+        return self.stop_at is not None and time.time() > self.stop_at
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -144,7 +172,14 @@ def names_test_files(arguments: Sequence[str]) -> bool:
 def pytest_command(layer: str, options: Options) -> list[str]:
     """Return the pytest command that selects the layer's tests."""
     paths = [] if names_test_files(options.arguments) else [f"tests/{layer}"]
-    return [*PYTEST, "-m", options.markers, *paths, *options.arguments]
+    recording = ["-p", "devtools.results", f"--record={options.record}", f"--code={code_digest()}"]
+    time_limit = [] if options.stop_at is None else [f"--stop-at={options.stop_at}"]
+    return [*PYTEST, *recording, *time_limit, "-m", options.markers, *paths, *options.arguments]
+
+
+def code_digest() -> str:
+    """Identify the present content of the `CODE_PATHS`."""
+    return digest(*(ROOT / name for name in CODE_PATHS if (ROOT / name).exists()))
 
 
 def count_tests(layer: str, options: Options) -> int | None:
@@ -211,9 +246,11 @@ def run_layer(layer: str, options: Options) -> Tally:
     """Run one layer, or report why it cannot run."""
     if layer in STATIC_CHECKS:
         return run_checks(*STATIC_CHECKS[layer])
-    if options.filtered and count_tests(layer, options) == 0:
-        print("No test in this layer matches the selection.")
+    if (options.filtered or options.resume) and count_tests(layer, options) == 0:
+        print("No test in this layer is left to run." if options.resume else "No test in this layer is selected.")
         return Tally()
+    if options.is_out_of_time:
+        return Tally(skipped=count_tests(layer, options) or 1)
     if problems := unmet_prerequisites(layer):
         print(f"The {layer} tests did NOT run.", *problems)
         if options.may_skip:
@@ -222,8 +259,21 @@ def run_layer(layer: str, options: Options) -> Tally:
     return run_e2e(options) if layer == "e2e" else run_pytest(layer, options)
 
 
+def open_record(options: Options) -> None:
+    """Start a new record of results, unless the run resumes. Report how many tests need not run again."""
+    options.record.parent.mkdir(parents=True, exist_ok=True)
+    if not options.resume:
+        options.record.unlink(missing_ok=True)
+    print(f"Recording results and durations in {options.record}.")
+    passed, code = results.read_passed(options.record).values(), code_digest()
+    if passed:
+        outdated = sum(result.code != code for result in passed)
+        print(f"Resuming. {len(passed)} tests have passed, {outdated} of them before the code last changed.")
+
+
 def run_layers(options: Options) -> Tally:
-    """Run the layers until one fails. A run in which nothing passed is a failure."""
+    """Run the layers. A run in which nothing passed is a failure, and so is one that ran out of time."""
+    open_record(options)
     total = Tally()
     for layer in options.layers:
         print(f"--- {layer}", flush=True)
@@ -231,9 +281,12 @@ def run_layers(options: Options) -> Tally:
         tally = run_layer(layer, options)
         print(f"--- {layer}: {tally}, {time.monotonic() - started:.0f} s", flush=True)
         total += tally
-        if tally.failed:
+        if tally.failed and not options.keep_going:
             return total
-    if not total.passed:
+    if options.is_out_of_time and total.skipped:
+        print("hack/test: the time limit has passed. To run the remaining tests, add --resume.", file=sys.stderr)
+        return total + Tally(failed=1)
+    if not (total.passed or total.failed or (options.resume and results.read_passed(options.record))):
         print("hack/test: no test ran. To include slow tests, use `hack/test all`.", file=sys.stderr)
         return total + Tally(failed=1)
     return total
@@ -243,22 +296,24 @@ def build_parser() -> argparse.ArgumentParser:
     """Return the parser for the arguments before `--`."""
     parser = argparse.ArgumentParser(
         prog="hack/test",
-        description="Run the project's checks layer by layer, and stop at the first layer that fails.",
+        description="Run the project's checks layer by layer. The default tier stops at the first failed layer.",
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    selectors = f"all; soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
+    selectors = f"all; platforms; soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
     parser.add_argument("selectors", nargs="*", metavar="SELECTOR", help=selectors)
     parser.add_argument("--keep", action="store_true", help="keep the local clusters of the e2e tests running")
     parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a layer")
-    parser.add_argument("--minutes", type=float, default=60, help="duration of soak (default: %(default)g)")
+    parser.add_argument("--resume", action="store_true", help="leave out what passed in the last run of this command")
+    minutes = f"start no test after this time; for soak, its duration (default: {SOAK_MINUTES:g})"
+    parser.add_argument("--minutes", type=float, help=minutes)
     parser.add_argument("--seed", help="repeat the faults of an earlier soak (default: random)")
     return parser
 
 
-def marker_expression(areas: Sequence[str], *, include_slow: bool) -> str:
+def marker_expression(tier: str, areas: Sequence[str]) -> str:
     """Return the `pytest -m` expression for the areas. Without areas, it selects every area."""
-    terms = [] if include_slow else ["not slow"]
+    terms = [TIERS[tier]]
     if areas:
         terms.append(f"({' or '.join(areas)})")
     return " and ".join(terms)
@@ -271,19 +326,25 @@ def parse(argv: Sequence[str]) -> Options:
     parser = build_parser()
     flags = parser.parse_intermixed_args(argv[:separator])
     selectors = set(flags.selectors)
-    if unknown := selectors - {"all", "soak", *LAYERS, *AREAS}:
+    if unknown := selectors - {"all", "platforms", "soak", *LAYERS, *AREAS}:
         parser.error(f"unknown layer or area: {', '.join(sorted(unknown))}. See --help.")
 
+    if {"all", "platforms"} <= selectors:
+        parser.error("all and platforms are separate tiers. Run one after the other.")
+
     variables = {}
+    stop_at = None if flags.minutes is None else time.time() + flags.minutes * 60
     if "all" in selectors:
         variables["MODEL_PROFILE"] = os.environ.get("MODEL_PROFILE", "full")
     if "soak" in selectors:
         if len(selectors) > 1:
             parser.error("soak cannot be combined with other selectors")
         selectors = {"all", "e2e"}
-        time_limit = f"--override-ini=faulthandler_timeout={flags.minutes * 60 + SOAK_MARGIN_SECONDS:.0f}"
+        minutes = flags.minutes or SOAK_MINUTES
+        stop_at = None
+        time_limit = f"--override-ini=faulthandler_timeout={minutes * 60 + SOAK_MARGIN_SECONDS:.0f}"
         arguments = ["tests/e2e/faults/test_storm.py", "-s", time_limit, *arguments]
-        variables["STORM_MINUTES"] = str(flags.minutes)
+        variables["STORM_MINUTES"] = str(minutes)
         if flags.seed:
             variables["STORM_SEED"] = flags.seed
 
@@ -293,15 +354,19 @@ def parse(argv: Sequence[str]) -> Options:
             "a test path requires exactly one layer, for example: hack/test unit -- tests/unit/core/test_pki.py"
         )
     areas = [area for area in AREAS if area in selectors]
-    filtered = bool(areas or arguments)
+    tier = next((tier for tier in TIERS if tier in selectors), "default")
+    filtered = bool(areas or arguments) or tier == "platforms"
     return Options(
         layers=layers or (TEST_LAYERS if filtered else LAYERS),
-        markers=marker_expression(areas, include_slow="all" in selectors),
+        markers=marker_expression(tier, areas),
         filtered=filtered,
         arguments=arguments,
         variables=variables,
         keep=flags.keep,
         may_skip=not layers and not flags.no_skip,
+        keep_going=tier != "default",
+        resume=flags.resume,
+        stop_at=stop_at,
     )
 
 

@@ -22,6 +22,19 @@ import pytest
 @pytest.mark.parametrize("case", range(4))
 def test_case(case): ...
 """
+#: Each test appends its name to the file `ran`, and the second one fails until the file `fixed` exists.
+RESUMED_TESTS = """
+from pathlib import Path
+import pytest
+
+@pytest.fixture(autouse=True)
+def log(request):
+    with open("ran", "a") as file:
+        print(request.node.name, file=file)
+
+def test_good(): ...
+def test_bad(): assert Path("fixed").exists()
+"""
 JUNIT = '<testsuites><testsuite tests="9" failures="2" errors="1" skipped="3"/></testsuites>'
 
 
@@ -55,6 +68,7 @@ def project(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
         shutil.copy(ROOT / name, tmp_path / name)
     (tmp_path / "hack").symlink_to(ROOT / "hack")
     monkeypatch.setattr(runner, "ROOT", tmp_path)
+    monkeypatch.setenv("EXTERNAL_ETCD_CACHE", str(tmp_path / "cache"))
     with mock.patch.dict(os.environ):
         yield tmp_path / "tests"
 
@@ -81,6 +95,54 @@ def test_run_stops_at_first_failed_layer_and_ends_with_summary(
     (project / "model/test_b.py").write_text(SAMPLED_TEST)
     assert runner.main(["model", "unit"]) == 1
     assert capsys.readouterr().out.splitlines()[-1] == "2 passed, 1 failed, 0 skipped"
+
+
+@pytest.mark.parametrize(("tier", "count"), [([], 2), (["all"], 4), (["platforms"], 1)])
+def test_platform_tests_run_only_in_their_tier(project: Path, tier: list[str], count: int) -> None:
+    (project / "unit/test_a.py").write_text(SAMPLED_TEST + "@pytest.mark.platform\ndef test_platform(): ...")
+    assert runner.count_tests("unit", runner.parse(tier)) == count
+
+
+def test_full_tier_reports_the_failures_of_all_layers(project: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for layer in ("unit", "model"):
+        (project / layer / "test_a.py").write_text("def test_failure(): assert False")
+    assert runner.main(["all", "model", "unit"]) == 1
+    assert capsys.readouterr().out.splitlines()[-1] == "0 passed, 2 failed, 0 skipped"
+
+
+@pytest.mark.parametrize(
+    ("header", "repeated"),
+    [("", ["test_bad"]), ("pytestmark = pytest.mark.journey", ["test_good", "test_bad"])],
+    ids=["independent tests", "journey"],
+)
+def test_resumed_run_repeats_only_what_has_not_passed(project: Path, header: str, repeated: list[str]) -> None:
+    (project / "unit/test_a.py").write_text(RESUMED_TESTS + header)
+    assert runner.main(["all", "unit"]) == 1
+    (project.parent / "ran").unlink()
+    (project.parent / "fixed").touch()
+    assert runner.main(["all", "unit", "--resume"]) == 0
+    assert runner.main(["all", "unit", "--resume"]) == 0
+    assert (project.parent / "ran").read_text().split() == repeated
+
+
+@pytest.mark.parametrize(("changed", "outdated"), [("README.md", 0), ("tests/support.py", 1)])
+def test_resumed_run_reports_results_from_other_code(
+    project: Path, capsys: pytest.CaptureFixture[str], changed: str, outdated: int
+) -> None:
+    (project / "unit/test_a.py").write_text("def test_good(): ...")
+    assert runner.main(["unit"]) == 0
+    (project.parent / changed).write_text("# changed")
+    runner.open_record(runner.parse(["unit", "--resume"]))
+    assert f"1 tests have passed, {outdated} of them before" in capsys.readouterr().out
+
+
+def test_run_that_reaches_its_time_limit_fails_and_can_be_resumed(project: Path) -> None:
+    (project / "unit/test_a.py").write_text(RESUMED_TESTS)
+    (project.parent / "fixed").touch()
+    options = runner.parse(["all", "unit", "--minutes", "0"])
+    assert runner.run_layers(options) == Tally(failed=1, skipped=2)
+    assert runner.run_pytest("unit", options) == Tally(skipped=2)
+    assert runner.run_layers(runner.parse(["all", "unit", "--resume"])) == Tally(passed=2)
 
 
 def test_empty_layer_fails(project: Path) -> None:
@@ -172,7 +234,9 @@ def test_time_limit_of_a_soak_exceeds_its_duration() -> None:
     assert "--override-ini=faulthandler_timeout=4800" in runner.parse(["soak", "--minutes", "60"]).arguments
 
 
-@pytest.mark.parametrize("argv", [["soak", "e2e"], ["restor"], ["--", "tests/unit/core/test_pki.py"]])
+@pytest.mark.parametrize(
+    "argv", [["soak", "e2e"], ["all", "platforms"], ["restor"], ["--", "tests/unit/core/test_pki.py"]]
+)
 def test_invalid_selection_is_rejected(argv: list[str]) -> None:
     with pytest.raises(SystemExit):
         runner.parse(argv)

@@ -24,7 +24,7 @@ from localcluster import cluster as localcluster
 from localcluster.cluster import Cluster as LocalCluster
 from support.docs import code_blocks
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.platform, pytest.mark.journey]
 
 NAME = "tenant"
 HOW_TO = ROOT / "docs" / "content" / "how-to"

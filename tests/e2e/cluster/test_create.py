@@ -187,7 +187,7 @@ def test_members_sharing_a_node_are_reported(etcd: Etcd) -> None:
     assert etcd.status()["toleratedFailures"] == 2
 
 
-@pytest.mark.slow
+@pytest.mark.platform
 @pytest.mark.parametrize("version", ["3.6.16", "3.5.35"])
 def test_older_etcd_version_serves_requests(etcd: Etcd, version: str, old_etcd_images: None) -> None:
     status = etcd.create(version=version)["status"]

@@ -17,7 +17,7 @@ from e2e.framework.cluster import Etcd
 from e2e.framework.prometheus import Prometheus, run_prometheus
 from support.monitoring import FILES
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.platform
 
 
 @pytest.fixture

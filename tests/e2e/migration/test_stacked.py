@@ -23,7 +23,7 @@ from e2e.framework.operator_crashes import crash_operator_in_each_phase
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.versions import PAUSE_IMAGE
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.platform, pytest.mark.journey]
 
 NAME = "stacked"
 #: The node that loses power. The workload avoids it.
