@@ -25,6 +25,7 @@ OLDEST_HELM: Final = "3.14.4"
 
 RUNC: Final = "1.4.1"
 PROMETHEUS: Final = "2.34.0"
+ARGO_CD: Final = "3.4.3"
 COREDNS: Final = "1.8.4"
 CERT_MANAGER: Final = "1.21.3"
 LOCAL_PATH_PROVISIONER: Final = "0.0.30"

@@ -48,6 +48,11 @@ def coredns(progress: Progress) -> Path:
     return conda.ensure_prefix({"coredns": versions.COREDNS}, progress) / "bin" / "coredns"
 
 
+def argocd(progress: Progress) -> Path:
+    """Return Argo CD's command-line tool, which evaluates health checks without a cluster."""
+    return conda.ensure_prefix({"argocd-cli": versions.ARGO_CD}, progress) / "bin" / "argocd"
+
+
 def prometheus(progress: Progress) -> Path:
     """Return the Prometheus server. Debian's build lacks Kubernetes service discovery."""
     return conda.ensure_prefix({"prometheus": versions.PROMETHEUS}, progress) / "bin" / "prometheus"
