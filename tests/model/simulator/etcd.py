@@ -186,6 +186,8 @@ class Etcd:
         #: The initial entries of restored clusters by cluster ID, and the IDs of all clusters that have run.
         self.restored: dict[int, tuple[str, ...]] = {}
         self.started_clusters: set[int] = set()
+        #: The IDs of all members that were ever added to a running cluster.
+        self.added_members: set[int] = set()
         #: Called for every accepted voter change.
         self.on_change: Callable[[Change], None] = lambda change: None
         #: Called after force-new-cluster with the member's data and its previous log entries.

@@ -8,6 +8,7 @@ ValidateConfigurationChange in api/membership/cluster.go), which is the same in 
 """
 
 from collections.abc import Callable
+from itertools import count
 from typing import Protocol, TypeVar
 
 from etcd_operator.core.etcd.auth import AuthChange, AuthStatus, Permission
@@ -211,8 +212,10 @@ class ModelClient:
             raise EtcdError(ErrorKind.ALREADY_EXISTS, "Peer URLs already exists")
         if learner and len(membership.learners) >= process.max_learners:
             raise EtcdError(ErrorKind.TOO_MANY_LEARNERS, "too many learner members in cluster")
-        # etcd salts the ID with the time in seconds. The log length gives every addition a unique salt.
-        added = member_id(url, str(len(leader.data.log)))
+        # etcd salts the ID with the time in seconds. The log length stands in for it, but can repeat after a restore.
+        candidates = (member_id(url, str(salt)) for salt in count(len(leader.data.log)))
+        added = next(candidate for candidate in candidates if candidate not in self._etcd.added_members)
+        self._etcd.added_members.add(added)
         self._propose(process, leader, f"{'add' if learner else 'add-voter'} {added} {url}")
         return process.data.membership.members[added], process.data.member_list
 
