@@ -179,6 +179,22 @@ def test_backup_is_not_used_up_by_a_cluster_that_only_downloaded_it(world: World
     assert not marked_bootstraps(map(KubeObject, world.store.all("ConfigMap")))
 
 
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_backup_is_marked_as_used_in_the_namespace_of_the_operator(
+    world: World, monkeypatch: pytest.MonkeyPatch, is_accepted: bool
+) -> None:
+    monkeypatch.setenv("LEASE_NAMESPACE", "elsewhere")
+    world.operator.restart()
+    record(world, lost_cluster_id(world))
+    world.apply(spec(1, bootstrap=from_backup("old")))
+    if is_accepted:
+        accept(world)
+    world.settle()
+
+    config_maps = map(KubeObject, world.store.all("ConfigMap"))
+    assert [item.namespace for item in config_maps if marked_bootstraps([item])] == ["elsewhere"]
+
+
 def test_removing_the_backup_from_the_spec_does_not_start_an_empty_cluster(world: World) -> None:
     record(world, "abc")
     world.apply(spec(1, bootstrap=from_backup("old")))

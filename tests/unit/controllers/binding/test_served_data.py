@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
+from etcd_operator.core.kube.names import ACCEPT_DATA, CLUSTER_ID, Manifest
 from unit.controllers.binding.test_controller import (
     ACCESS,
     FakeKube,
@@ -116,6 +116,21 @@ def test_consent_covers_one_recreation(kube: FakeKube, reconcile: ReconcileRunne
     reconcile(5)
 
     assert bound_reason(kube) == "ClusterIDMismatch"
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_consent_restarts_only_a_workload_that_uses_the_cluster(
+    kube: FakeKube, reconcile: ReconcileRunner, has_left: bool
+) -> None:
+    reconcile(5)
+    if has_left:
+        kube.put("Deployment", "api", deployment("--etcd-servers=http://old:2379"))
+    put_cluster(kube, "2", uid="second", accepted="second")
+
+    reconcile(1)
+
+    template = kube.named("Deployment", "api")["spec"]["template"]
+    assert (CLUSTER_ID in template.get("metadata", {}).get("annotations", {})) == (not has_left)
 
 
 def test_binding_that_never_switched_remembers_nothing(kube: FakeKube, reconcile: ReconcileRunner) -> None:

@@ -69,7 +69,7 @@ from etcd_operator.controllers.cluster.resources.helpers.staging_pod import (
 from etcd_operator.controllers.cluster.resources.records import Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability
-from etcd_operator.core.apiserver.served_data import bootstrap_marker
+from etcd_operator.core.apiserver.served_data import bootstrap_marker, is_other_data_accepted
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
 from etcd_operator.core.backup.store_access import with_identity, with_import
@@ -131,7 +131,9 @@ def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
         return None
     is_skipped = desired.bootstrapped and bootstrap_history_entry(source) not in desired.restore_history
     is_switching = desired.awaits_backup and desired.restore is not None and desired.restore.phase == "Stopping"
-    if not (is_skipped or (is_switching and uses.items)):
+    # After consent, the records are not read.
+    may_have_api_servers = bool(uses.items) or is_other_data_accepted(observed.cluster)
+    if not (is_skipped or (is_switching and may_have_api_servers)):
         return None
     marker = bootstrap_marker(observed.cluster, hash_restore_request(source), uses.marker_namespace)
     return Plan.of(CreateMarker(manifest=marker, reason="Recording spec.bootstrap.from, so that it is used only once."))
