@@ -552,6 +552,15 @@ spec:
                 keys:
                   description: Number of keys at status.revision.
                   type: integer
+                oldestKeyRevisions:
+                  description: Revisions that created the oldest, and the 4th, 16th and 64th oldest key without
+                    a lease. They show whether the keys of an earlier backup were replaced. Omitted for more than
+                    50,000 keys, or if they could not be read.
+                  type: array
+                  maxItems: 4
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: integer
                 snapshotBytes:
                   description: Uncompressed size of the snapshot, in bytes.
                   type: integer

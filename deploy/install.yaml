@@ -1263,6 +1263,15 @@ spec:
               observedGeneration:
                 description: The metadata.generation that this status is based on.
                 type: integer
+              oldestKeyRevisions:
+                description: Revisions that created the oldest, and the 4th, 16th and 64th oldest key without a
+                  lease. They show whether the keys of an earlier backup were replaced. Omitted for more than 50,000
+                  keys, or if they could not be read.
+                items:
+                  type: integer
+                maxItems: 4
+                type: array
+                x-kubernetes-list-type: atomic
               phase:
                 description: Phase of the backup. Only a Completed backup can be restored. It changes to Failed
                   if a restore finds that the stored data is damaged. Failed is final.

@@ -7,6 +7,7 @@ from pydantic import Field
 from etcd_operator.api.base import (
     AGE_COLUMN,
     API_VERSION,
+    ATOMIC,
     BY_TYPE,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
@@ -120,6 +121,10 @@ class EtcdBackupStatus(ApiModel):
     """Name of the member that the snapshot was taken from."""
     keys: int | None = None
     """Number of keys at status.revision."""
+    oldest_key_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] | None = None
+    """Revisions that created the oldest, and the 4th, 16th and 64th oldest key without a lease. They show whether the
+    keys of an earlier backup were replaced. Omitted for more than 50,000 keys, or if they could not be read.
+    """
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot, in bytes."""
     snapshot_sha256: ShortText | None = Field(default=None, alias="snapshotSHA256")

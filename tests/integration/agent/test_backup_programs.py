@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from aetcd import rpc
 
 from devtools.s3_server import S3Server
 from etcd_operator.agent.backup.source import compacted_revision
@@ -169,6 +170,18 @@ async def test_saved_backup_is_fetched_as_a_valid_snapshot(bench: BackupHarness)
     fetched = await bench.fetch("whole", bench.folder / "snapshot.db")
     assert fetched.done["snapshot_sha256"] == hashlib.sha256((bench.folder / "snapshot.db").read_bytes()).hexdigest()
     assert status_of(bench.folder / "snapshot.db")["revision"] == 31
+
+
+async def test_backup_records_the_ages_of_the_oldest_keys_without_a_lease(bench: BackupHarness) -> None:
+    await bench.write_keys(250, size=1)
+    assert (await bench.save("first")).done["oldest_key_revisions"] == [2, 5, 17, 65]
+    client, leader = bench.etcd.client, bench.etcd.endpoint(await bench.etcd.leader())
+    await client._call(leader, "Lease", "LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=600), rpc.LeaseGrantResponse, 5)
+    await bench.etcd.etcdctl("put", "00000000", "leased", "--lease=7")
+    await bench.etcd.etcdctl("del", "00000001", "00000249")
+    for key in (b"a", b"b", b"c", b"00000249"):
+        await client.put(leader, key, b"")
+    assert (await bench.save("second")).done["oldest_key_revisions"] == [251, 256]
 
 
 async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:

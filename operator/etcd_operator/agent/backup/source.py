@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Any
 
 from etcd_operator.agent.backup.member_choice import (
@@ -13,8 +13,10 @@ from etcd_operator.agent.backup.member_choice import (
 )
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
+from etcd_operator.core.backup.key_ages import oldest_key_revisions
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
@@ -25,6 +27,9 @@ QUORUM_WAIT_SECONDS = 20.0
 QUORUM_POLL_SECONDS = 1.0
 #: The snapshot fails if etcd sends no data for this long. etcd first writes to its disk, which can hang.
 SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
+#: etcd counts all remaining keys for each page, so the time to list keys grows quadratically, and it delays writes.
+MAX_LISTED_KEYS = 50_000
+LIST_TIMEOUT_SECONDS = 30.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,6 +52,7 @@ class SnapshotSource:
     total: int
     chunks: AsyncGenerator[Block, None]
     corrupt: bool = False
+    oldest_key_revisions: tuple[int, ...] = ()
 
     def manifest_fields(self) -> dict[str, Any]:
         """Return the fields to copy into the manifest."""
@@ -64,10 +70,28 @@ async def find_source(
         reasons = describe_ineligible_members(answers, cluster_id=cluster_id)
         retryable = not is_cluster_replaced(answers, cluster_id=cluster_id)
         raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons}", retryable=retryable)
+    oldest = await _read_oldest_key_revisions(client, members[name]) if answers[name].linearizable else ()
     try:
-        return await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
+        source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
+    return replace(source, oldest_key_revisions=oldest)
+
+
+async def _read_oldest_key_revisions(client: EtcdClient, endpoint: Endpoint) -> tuple[int, ...]:
+    """Return the ages of the oldest keys, or () if they cannot be read soon. The snapshot matters more."""
+    create_revisions: list[int] = []
+    try:
+        async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
+            keys, _ = await client.count(endpoint)
+            if keys > MAX_LISTED_KEYS:
+                return ()
+            # Pages at the latest revision cannot be compacted. etcd could sort the keys, but would load all values.
+            async for page in read_pages(client, endpoint, b"\0", b"\0", revision=0, keys_only=True):
+                create_revisions += (pair.create_revision for pair in page.pairs if not pair.lease)
+    except (EtcdError, TimeoutError):
+        return ()
+    return oldest_key_revisions(create_revisions)
 
 
 def snapshot_error(member: str, cause: Exception) -> AgentError:

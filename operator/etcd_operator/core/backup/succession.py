@@ -1,8 +1,8 @@
 """Decides whether the latest backup of an EtcdCluster can stand in for the earlier ones.
 
 It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or if most
-keys were deleted in between. The earlier backups are then *held*: retention pauses, and no restore picks a backup by
-default. The user ends this by accepting a later backup, which the comparison then starts from.
+keys were deleted or replaced in between. The earlier backups are then *held*: retention pauses, and no restore picks a
+backup by default. The user ends this by accepting a later backup, which the comparison then starts from.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.core.backup.key_ages import max_keys_from
 from etcd_operator.core.backup.lineage import lineage
 from etcd_operator.core.backup.restore_history import (
     former_cluster_ids,
@@ -33,6 +34,8 @@ class Contents:
     cluster_id: str = ""
     keys: int | None = None
     revision: int | None = None
+    #: See `key_ages`. It is empty if the ages are unknown.
+    oldest_key_revisions: tuple[int, ...] = ()
     #: The user confirmed that this backup supersedes the earlier ones.
     is_accepted: bool = False
     #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
@@ -47,6 +50,7 @@ class Contents:
             cluster_id=cluster_id,
             keys=backup.status.keys,
             revision=backup.status.revision,
+            oldest_key_revisions=backup.status.oldest_key_revisions or (),
             is_accepted=is_accepted,
             history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
         )
@@ -68,6 +72,15 @@ class Contents:
     def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
         """Return whether this backup is known to have less than `fraction` of the other's keys."""
         return self.keys is not None and other.keys is not None and self.keys < fraction * other.keys
+
+    def has_replaced_keys(self, earlier: "Contents") -> bool:
+        """Return whether most keys of the earlier backup are known to be deleted, however many were created since."""
+        if earlier.revision is None or earlier.keys is None:
+            return False
+        # At the other ranks, the earlier backup had no key that could be missing.
+        comparable = self.oldest_key_revisions[: len(earlier.oldest_key_revisions)]
+        remaining = max_keys_from(earlier.revision, comparable)
+        return remaining is not None and remaining < COLLAPSE_FRACTION * earlier.keys
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -127,11 +140,15 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     if it goes back to before the collapse was seen, and brings nearly all keys back.
     """
     history = frozenset(entry for backup in series for entry in backup.history)
+    related = [backup for backup in series if backup.cluster_id in related_ids]
+    last_measured = next((backup for backup in reversed(related) if backup.oldest_key_revisions), series[-1])
     held, smallest_later, smallest_since_restore = [], series[-1], series[-1]
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
-        if is_unrelated or (has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)):
+        is_still_collapsed = has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)
+        is_replaced = backup.cluster_id in related_ids and last_measured.has_replaced_keys(backup)
+        if is_unrelated or is_still_collapsed or is_replaced:
             held.append(backup)
         if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
@@ -141,10 +158,13 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
 
 
 def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> frozenset[str]:
-    names, largest_earlier = set(), series[0]
+    names, largest_earlier, last_complete = set(), series[0], series[0]
     for backup in series:
-        if backup.cluster_id not in related_ids or backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION):
+        has_collapsed = backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION)
+        if backup.cluster_id not in related_ids or has_collapsed or backup.has_replaced_keys(last_complete):
             names.add(backup.name)
+        else:
+            last_complete = backup
         largest_earlier = max(largest_earlier, backup, key=_key_count)
     return frozenset(names)
 

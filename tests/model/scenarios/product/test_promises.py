@@ -343,13 +343,15 @@ def test_backups_of_a_recreated_cluster_expire_nothing(world: Simulation) -> Non
     assert real < set(world.bucket.backups)
 
 
-def test_backups_after_all_keys_were_deleted_expire_nothing(world: Simulation) -> None:
+@pytest.mark.parametrize("new_keys", [0, 200])
+def test_backups_after_all_keys_were_deleted_expire_nothing(world: Simulation, new_keys: int) -> None:
     start_cluster(world)
     world.user.fill("a", 200)
     world.user.schedule("a", keep_last=1)
     world.wait_for_scheduled_backups(2)
     real = set(world.bucket.backups)
     world.user.delete_all_keys("a")
+    world.user.fill("a", new_keys)
     world.wait_for_scheduled_backups(3)
     assert real < set(world.bucket.backups)
 

@@ -19,6 +19,7 @@ from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
+from etcd_operator.core.backup.key_ages import oldest_key_revisions
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
 from etcd_operator.core.kube.names import Manifest
@@ -42,6 +43,8 @@ class Jobs:
         self._bucket = bucket
         #: Whether running pods make no progress.
         self.hang = False
+        #: The create revision by `put` entry. A restored key keeps the one from the snapshot that first had it.
+        self._create_revisions: dict[str, int] = {}
 
     def run(self) -> None:
         for pod in self._store.all("Pod", {RUN_BY: "jobs"}):
@@ -130,6 +133,9 @@ class Jobs:
         process = max(voters, key=lambda voter: (self._etcd.is_ready(voter), voter.data.commit))
         data, applied = process.data, process.data.applied
         entries = live_puts(data.log[: data.commit])
+        for revision, (_term, entry) in enumerate(data.log[: data.commit], data.revision_offset + 1):
+            self._create_revisions.setdefault(entry, revision)
+        oldest = oldest_key_revisions(self._create_revisions[entry] for entry in entries)
         content = Backup(
             entries,
             data.revision,
@@ -148,6 +154,7 @@ class Jobs:
             latest_revision=data.revision,
             compacted_revision=0,
             keys=len(entries),
+            oldest_key_revisions=oldest if self._etcd.is_ready(process) else (),
             confirmed=self._etcd.is_ready(process),
             hash=None,
             first=file,

@@ -95,9 +95,23 @@ def _add_foreign_user(scene: Scene) -> None:
 
 
 def _delete_all_keys(scene: Scene) -> None:
+    keys = len(scene.world.ledger.of_cluster[scene.cluster])
     scene.world.user.delete_all_keys(scene.cluster)
+    if scene.chance():
+        scene.world.user.fill(scene.cluster, keys)
     if scene.names("EtcdBackupSchedule"):
         scene.world.wait_for_scheduled_backups(2)
+
+
+def _restore_foreign_data(*, is_import: bool) -> Action:
+    def act(scene: Scene) -> None:
+        keys = len(scene.world.ledger.of_cluster[scene.cluster]) + 1
+        scene.world.user.restore_foreign_data(scene.new_name("foreign"), keys=keys, is_import=is_import)
+        if scene.names("EtcdBackupSchedule"):
+            scene.world.run(30)
+            scene.world.wait_for_scheduled_backups(2)
+
+    return act
 
 
 MISHAPS: dict[str, Action] = {
@@ -131,4 +145,6 @@ MISHAPS: dict[str, Action] = {
     "a tenant is removed or admitted": _toggle_binding_namespace,
     "a foreign etcd user is added": _add_foreign_user,
     "all keys are deleted": _delete_all_keys,
+    "a foreign backup is restored": _restore_foreign_data(is_import=False),
+    "a snapshot is imported": _restore_foreign_data(is_import=True),
 }

@@ -311,7 +311,7 @@ class Promises:
 
 
 def _can_replace(successor: StoredBackup, backup: StoredBackup) -> bool:
-    is_related = successor.manifest.cluster_id == backup.manifest.cluster_id or bool(successor.keys & backup.keys)
+    is_related = bool(successor.keys & backup.keys)
     has_collapsed = len(successor.keys) < MIN_KEY_FRACTION * len(backup.keys)
     return successor.serial > backup.serial and is_related and not has_collapsed
 

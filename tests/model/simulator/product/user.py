@@ -22,6 +22,7 @@ from model.simulator.migration_pods import SOURCE_URL
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
 from model.simulator.product.ledger import RestoreIntent
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
+from model.simulator.restores import Backup
 from model.simulator.store import Propagation
 from model.simulator.users import log_entry
 from support.encryption import KEY_FILE, RECIPIENT
@@ -249,6 +250,15 @@ class User:
         if any(backup.manifest.recipients and backup.manifest.cluster == cluster for backup in stored):
             fields["decryption"] = {"identityRef": {"name": cluster + IDENTITY_SUFFIX}}
         self.create("EtcdRestore", name, {**target, "from": source, **fields})
+
+    def restore_foreign_data(self, name: str, *, keys: int, is_import: bool) -> None:
+        """Restore a snapshot file, or a backup of an etcd cluster in another Kubernetes cluster."""
+        entries = tuple(f"put /{name}/{number}" for number in range(keys))
+        content = Backup(entries, revision=keys + 1, version="3.5", cluster_id="" if is_import else "f0f0")
+        stored = self._world.kubernetes.backups
+        (stored.files if is_import else stored.by_name)[name] = content
+        reference = {"snapshot": {"path": name}} if is_import else {"name": name}
+        self.restore(name, {"location": {"store": STORE, **reference}})
 
     def restore_as_new_cluster(self, name: str, source: Manifest) -> None:
         """Let an EtcdRestore create a deleted cluster again, with its last spec."""

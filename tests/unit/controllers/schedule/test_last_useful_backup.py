@@ -2,12 +2,14 @@
 
 import asyncio
 from datetime import timedelta
+from itertools import chain
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.core.backup.key_ages import oldest_key_revisions
 from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, RESTORE_HISTORY, Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key
@@ -88,6 +90,60 @@ def test_collapse_pauses_retention(retention: Manifest, key_counts: list[int]) -
     assert world.retained_keys() == key_counts
     assert world.is_paused()
     assert [event.split(":")[0] for event in world.events] == ["RetentionPaused"]
+
+
+def run_with_keys(world: Scheduled, revision: int, *created_at: range, leased: int = 0) -> None:
+    """Complete a run with one key for each revision in the ranges, and with `leased` keys that have a lease."""
+    revisions = list(chain(*created_at))
+    world.run(len(revisions) + leased, revision=revision, oldestKeyRevisions=list(oldest_key_revisions(revisions)))
+
+
+@pytest.mark.parametrize("survivors", [0, 1, 63])
+@pytest.mark.parametrize("new_keys", [460, 900, 40_000])
+def test_replaced_keys_pause_retention(survivors: int, new_keys: int) -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900))
+    for revision in (50_000, 50_001):
+        run_with_keys(world, revision, range(survivors), range(1000, 1000 + new_keys))
+    assert (len(world.retained()), world.is_paused()) == (3, True)
+    assert world.restore_status()["phase"] == "Failed"
+    world.accept(world.retained()[-1])
+    assert (len(world.retained()), world.is_paused()) == (1, False)
+
+
+def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900))
+    run_with_keys(world, 1900, range(1000, 1900))
+    world.run(900, revision=2000)
+    assert world.is_paused()
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "leased"),
+    [
+        ([range(5000)], [range(100), range(6000, 11_000)], 0),
+        ([range(10)], [range(10), range(6000, 11_000)], 0),
+        ([range(1)], [range(1)], 5000),
+        ([], [range(6000, 6100)], 5000),
+    ],
+    ids=["pods were replaced", "growth", "only events", "first keys without a lease"],
+)
+def test_turnover_does_not_pause_retention(earlier: list[range], later: list[range], leased: int) -> None:
+    world = Scheduled()
+    run_with_keys(world, 5000, *earlier, leased=leased)
+    run_with_keys(world, 11_000, *later, leased=leased)
+    assert (len(world.retained()), world.is_paused()) == (1, False)
+
+
+def test_restore_brings_replaced_keys_back_and_the_backups_without_them_expire_nothing() -> None:
+    world = Scheduled(keepLast=2)
+    run_with_keys(world, 900, range(900))
+    for revision in (1900, 1901):
+        run_with_keys(world, revision, range(1000, 1800))
+    world.switch_data("e2", "e1/replaced", "e1.900/source")
+    run_with_keys(world, 9000, range(901))
+    assert (world.retained_keys(), world.is_paused()) == ([900, 800, 800, 901], False)
 
 
 @pytest.mark.parametrize("retention", RETENTIONS, ids=str)

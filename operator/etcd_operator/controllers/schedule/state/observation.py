@@ -55,6 +55,7 @@ class BackupRecord:
     revision: int = 0
     snapshot_bytes: int = 0
     keys: int | None = None
+    oldest_key_revisions: tuple[int, ...] = ()
     accepted: bool = False
     history: frozenset[str] = frozenset()
     replaces: frozenset[str] = frozenset()
@@ -71,6 +72,7 @@ class BackupRecord:
             name=self.name,
             cluster_id=self.cluster_id,
             keys=self.keys,
+            oldest_key_revisions=self.oldest_key_revisions,
             is_accepted=self.accepted,
             history=self.history,
         )
