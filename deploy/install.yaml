@@ -1249,6 +1249,21 @@ spec:
                 description: etcd version that produced the snapshot.
                 maxLength: 512
                 type: string
+              keyAges:
+                description: Ages of the keys, which show whether those of an earlier backup were replaced. Omitted
+                  if etcd had more than 50,000 keys, or if they could not be read.
+                properties:
+                  keys:
+                    description: Number of keys that have no lease.
+                    type: integer
+                  oldestRevisions:
+                    description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
+                    items:
+                      type: integer
+                    maxItems: 4
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
               keys:
                 description: Number of keys at status.revision.
                 type: integer
@@ -1263,15 +1278,6 @@ spec:
               observedGeneration:
                 description: The metadata.generation that this status is based on.
                 type: integer
-              oldestKeyRevisions:
-                description: Revisions that created the oldest, and the 4th, 16th and 64th oldest key without a
-                  lease. They show whether the keys of an earlier backup were replaced. Omitted for more than 50,000
-                  keys, or if they could not be read.
-                items:
-                  type: integer
-                maxItems: 4
-                type: array
-                x-kubernetes-list-type: atomic
               phase:
                 description: Phase of the backup. Only a Completed backup can be restored. It changes to Failed
                   if a restore finds that the stored data is damaged. Failed is final.

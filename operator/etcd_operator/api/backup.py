@@ -83,6 +83,15 @@ class EtcdBackupSpec(ApiModel):
         return self.encryption.recipients if self.encryption else ()
 
 
+class KeyAgesStatus(ApiModel):
+    """Ages of the keys that have no lease."""
+
+    keys: int = 0
+    """Number of keys that have no lease."""
+    oldest_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] = ()
+    """Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest."""
+
+
 class EtcdBackupStatus(ApiModel):
     """Observed state of the backup."""
 
@@ -121,9 +130,9 @@ class EtcdBackupStatus(ApiModel):
     """Name of the member that the snapshot was taken from."""
     keys: int | None = None
     """Number of keys at status.revision."""
-    oldest_key_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] | None = None
-    """Revisions that created the oldest, and the 4th, 16th and 64th oldest key without a lease. They show whether the
-    keys of an earlier backup were replaced. Omitted for more than 50,000 keys, or if they could not be read.
+    key_ages: KeyAgesStatus | None = None
+    """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if etcd had more than
+    50,000 keys, or if they could not be read.
     """
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot, in bytes."""

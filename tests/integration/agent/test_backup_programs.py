@@ -172,16 +172,22 @@ async def test_saved_backup_is_fetched_as_a_valid_snapshot(bench: BackupHarness)
     assert status_of(bench.folder / "snapshot.db")["revision"] == 31
 
 
-async def test_backup_records_the_ages_of_the_oldest_keys_without_a_lease(bench: BackupHarness) -> None:
-    await bench.write_keys(250, size=1)
-    assert (await bench.save("first")).done["oldest_key_revisions"] == [2, 5, 17, 65]
-    client, leader = bench.etcd.client, bench.etcd.endpoint(await bench.etcd.leader())
-    await client._call(leader, "Lease", "LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=600), rpc.LeaseGrantResponse, 5)
-    await bench.etcd.etcdctl("put", "00000000", "leased", "--lease=7")
-    await bench.etcd.etcdctl("del", "00000001", "00000249")
-    for key in (b"a", b"b", b"c", b"00000249"):
-        await client.put(leader, key, b"")
-    assert (await bench.save("second")).done["oldest_key_revisions"] == [251, 256]
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_backup_records_the_ages_of_the_keys_without_a_lease(tmp_path: Path, s3: S3Server, version: str) -> None:
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        harness, endpoint = BackupHarness(etcd, s3, tmp_path), etcd.endpoint(await etcd.leader())
+        await harness.write_keys(250, size=1)
+        lease = rpc.LeaseGrantRequest(ID=7, TTL=600)
+        await etcd.client._call(endpoint, "Lease", "LeaseGrant", lease, rpc.LeaseGrantResponse, 5.0)
+        await etcd.etcdctl("put", "00000000", "leased", "--lease=7")
+        await etcd.etcdctl("put", "00000001", "overwritten")
+        await etcd.etcdctl("del", "00000002")
+        await etcd.etcdctl("put", "00000002", "created again")
+
+        done = (await harness.save(f"ages-{version}")).done
+
+    assert done["key_ages"] == {"keys": 249, "oldest_revisions": [3, 7, 19, 67]}
 
 
 async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:

@@ -167,6 +167,7 @@ async def store_snapshot(
         verified="None" if task.verify == "None" else "Checksum",
         recipients=tuple(task.recipients),
         **source.manifest_fields(),
+        key_ages=await source.read_key_ages() if source.read_key_ages else None,
         snapshot_bytes=upload.packer.snapshot.size,
         snapshot_sha256=upload.sha256,
         stored_bytes=upload.packer.size,

@@ -1,8 +1,9 @@
 """Starts a snapshot on one member and collects its metadata."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from typing import Any
 
 from etcd_operator.agent.backup.member_choice import (
@@ -16,7 +17,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
-from etcd_operator.core.backup.key_ages import oldest_key_revisions
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
@@ -52,11 +53,12 @@ class SnapshotSource:
     total: int
     chunks: AsyncGenerator[Block, None]
     corrupt: bool = False
-    oldest_key_revisions: tuple[int, ...] = ()
+    #: Called after the stream has ended. Earlier ages could vouch for keys that the snapshot lacks.
+    read_key_ages: Callable[[], Awaitable[KeyAges | None]] | None = None
 
     def manifest_fields(self) -> dict[str, Any]:
         """Return the fields to copy into the manifest."""
-        stream_fields = ("first", "total", "chunks")
+        stream_fields = ("first", "total", "chunks", "read_key_ages")
         return {field.name: getattr(self, field.name) for field in fields(self) if field.name not in stream_fields}
 
 
@@ -70,28 +72,28 @@ async def find_source(
         reasons = describe_ineligible_members(answers, cluster_id=cluster_id)
         retryable = not is_cluster_replaced(answers, cluster_id=cluster_id)
         raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons}", retryable=retryable)
-    oldest = await _read_oldest_key_revisions(client, members[name]) if answers[name].linearizable else ()
     try:
         source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
-    return replace(source, oldest_key_revisions=oldest)
+    return replace(source, read_key_ages=partial(read_key_ages, client, members[name])) if source.confirmed else source
 
 
-async def _read_oldest_key_revisions(client: EtcdClient, endpoint: Endpoint) -> tuple[int, ...]:
-    """Return the ages of the oldest keys, or () if they cannot be read soon. The snapshot matters more."""
+async def read_key_ages(client: EtcdClient, endpoint: Endpoint) -> KeyAges | None:
+    """Return the ages of the present keys, or None if they cannot be read soon. The backup is valid without them."""
     create_revisions: list[int] = []
     try:
         async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
             keys, _ = await client.count(endpoint)
             if keys > MAX_LISTED_KEYS:
-                return ()
-            # Pages at the latest revision cannot be compacted. etcd could sort the keys, but would load all values.
-            async for page in read_pages(client, endpoint, b"\0", b"\0", revision=0, keys_only=True):
+                return None
+            # With `keys_only`, etcd 3.7 omits the leases. To sort by age, etcd would load all values at once.
+            async for page in read_pages(client, endpoint, b"\0", b"\0", revision=0):
                 create_revisions += (pair.create_revision for pair in page.pairs if not pair.lease)
-    except (EtcdError, TimeoutError):
-        return ()
-    return oldest_key_revisions(create_revisions)
+    except (EtcdError, TimeoutError) as error:
+        print(f"Cannot read the ages of the keys: {error!r}", flush=True)
+        return None
+    return KeyAges.of(create_revisions)
 
 
 def snapshot_error(member: str, cause: Exception) -> AgentError:

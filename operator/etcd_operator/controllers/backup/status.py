@@ -198,7 +198,7 @@ def _details_from_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
         "etcd_version": result["etcd_version"],
         "member": result["member"],
         "keys": result["keys"],
-        "oldest_key_revisions": tuple(result.get("oldest_key_revisions", ())) or None,
+        "key_ages": result.get("key_ages"),
         "snapshot_bytes": result["snapshot_bytes"],
         "snapshot_sha256": result["snapshot_sha256"],
         "stored_bytes": result["stored_bytes"],

@@ -5,20 +5,29 @@ If its 16th oldest key was created after an earlier backup, at most 15 keys of t
 such as that of pods, spares the oldest keys. Keys with a lease are left out, because they are meant to disappear.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection
+from dataclasses import dataclass
 from heapq import nsmallest
-from typing import Final
+from typing import Final, Self
 
 #: The recorded keys, by their position from the oldest. A new Kubernetes cluster has over 100 permanent keys.
 RANKS: Final = (1, 4, 16, 64)
 
 
-def oldest_key_revisions(create_revisions: Iterable[int]) -> tuple[int, ...]:
-    """Return the create revision at each of the `RANKS` for which there are enough keys."""
-    oldest = nsmallest(RANKS[-1], create_revisions)
-    return tuple(oldest[rank - 1] for rank in RANKS if rank <= len(oldest))
+@dataclass(frozen=True, kw_only=True, slots=True)
+class KeyAges:
+    """The number of keys without a lease, and the create revision at each of the `RANKS` that they reach."""
 
+    keys: int
+    oldest_revisions: tuple[int, ...]
 
-def max_keys_from(revision: int, oldest_revisions: Sequence[int]) -> int | None:
-    """Return how many keys can at most have existed at `revision`, or None if all recorded keys did."""
-    return next((rank - 1 for rank, created in zip(RANKS, oldest_revisions, strict=False) if created > revision), None)
+    @classmethod
+    def of(cls, create_revisions: Collection[int]) -> Self:
+        oldest = nsmallest(RANKS[-1], create_revisions)
+        revisions = tuple(oldest[rank - 1] for rank in RANKS if rank <= len(oldest))
+        return cls(keys=len(create_revisions), oldest_revisions=revisions)
+
+    def max_keys_from(self, revision: int) -> int:
+        """Return how many of the keys can at most have existed at `revision`."""
+        ranked = zip(RANKS, self.oldest_revisions, strict=False)
+        return next((rank - 1 for rank, created in ranked if created > revision), self.keys)

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.helper.protocol import data_name
 
 MANIFEST_FORMAT_VERSION: Final = 1
@@ -38,7 +39,7 @@ class BackupManifest:
         backup: UID of the EtcdBackup that wrote it.
         revision, keys: Revision and key count when the snapshot was requested.
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
-        oldest_key_revisions: See `key_ages`. It is empty if the ages are unknown.
+        key_ages: Measured just after the snapshot. None if they are unknown.
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
@@ -64,7 +65,7 @@ class BackupManifest:
     started_at: str
     completed_at: str
     namespace: str = ""
-    oldest_key_revisions: tuple[int, ...] = ()
+    key_ages: KeyAges | None = None
     hash: KeysHash | None = None
     corrupt: bool = False
     recipients: tuple[str, ...] = ()
@@ -100,7 +101,9 @@ class BackupManifest:
             values = {item.name: data[item.name] for item in fields(cls) if item.name in data}
             values["members"] = tuple(map(str, data["members"]))
             values["recipients"] = tuple(map(str, data.get("recipients", ())))
-            values["oldest_key_revisions"] = tuple(map(int, data.get("oldest_key_revisions", ())))
+            if ages := data.get("key_ages"):
+                revisions = tuple(map(int, ages["oldest_revisions"]))
+                values["key_ages"] = KeyAges(keys=int(ages["keys"]), oldest_revisions=revisions)
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
         except (KeyError, TypeError, ValueError) as error:

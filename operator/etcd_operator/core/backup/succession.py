@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.core.backup.key_ages import max_keys_from
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.lineage import lineage
 from etcd_operator.core.backup.restore_history import (
     former_cluster_ids,
@@ -34,8 +34,7 @@ class Contents:
     cluster_id: str = ""
     keys: int | None = None
     revision: int | None = None
-    #: See `key_ages`. It is empty if the ages are unknown.
-    oldest_key_revisions: tuple[int, ...] = ()
+    key_ages: KeyAges | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
     is_accepted: bool = False
     #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
@@ -45,12 +44,13 @@ class Contents:
     def of(cls, backup: EtcdBackup) -> Self:
         cluster_id = backup.status.cluster_id or ""
         is_accepted = bool(cluster_id) and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id
+        ages = backup.status.key_ages
         return cls(
             name=backup.metadata.name,
             cluster_id=cluster_id,
             keys=backup.status.keys,
             revision=backup.status.revision,
-            oldest_key_revisions=backup.status.oldest_key_revisions or (),
+            key_ages=KeyAges(keys=ages.keys, oldest_revisions=ages.oldest_revisions) if ages else None,
             is_accepted=is_accepted,
             history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
         )
@@ -75,12 +75,13 @@ class Contents:
 
     def has_replaced_keys(self, earlier: "Contents") -> bool:
         """Return whether most keys of the earlier backup are known to be deleted, however many were created since."""
-        if earlier.revision is None or earlier.keys is None:
+        if self.key_ages is None or earlier.revision is None or earlier.keys is None:
             return False
-        # At the other ranks, the earlier backup had no key that could be missing.
-        comparable = self.oldest_key_revisions[: len(earlier.oldest_key_revisions)]
-        remaining = max_keys_from(earlier.revision, comparable)
-        return remaining is not None and remaining < COLLAPSE_FRACTION * earlier.keys
+        remaining = self.key_ages.max_keys_from(earlier.revision)
+        if earlier.key_ages is not None:
+            return remaining < COLLAPSE_FRACTION * earlier.key_ages.keys
+        # Most of the earlier keys may have had a lease, so the number of keys without one proves nothing by itself.
+        return remaining < COLLAPSE_FRACTION * min(earlier.keys, self.key_ages.keys)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -107,9 +108,14 @@ def compare_backups(backups: Sequence[Contents]) -> Succession:
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
+    # The ages of later backups are unknown, so they may lack its keys.
+    last_measured = _last_measured(series, related_ids)
+    if last_measured is not latest:
+        references.add(last_measured.name)
+    deficient = _find_deficient(series, related_ids)
     return Succession(
-        held=_best_by_cluster_id(_find_held(series, related_ids)),
-        deficient=_find_deficient(series, related_ids),
+        held=_best_by_cluster_id(_find_held(series, related_ids), deficient),
+        deficient=deficient,
         references=frozenset(references),
     )
 
@@ -133,6 +139,12 @@ def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
     return frozenset(related)
 
 
+def _last_measured(series: Sequence[Contents], related_ids: frozenset[str]) -> Contents:
+    """Return the last related backup whose key ages are known, or else the last backup."""
+    measured = (backup for backup in reversed(series) if backup.key_ages and backup.cluster_id in related_ids)
+    return next(measured, series[-1])
+
+
 def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[Contents]:
     """Return the backups whose data the last one may lack, oldest first.
 
@@ -140,8 +152,7 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     if it goes back to before the collapse was seen, and brings nearly all keys back.
     """
     history = frozenset(entry for backup in series for entry in backup.history)
-    related = [backup for backup in series if backup.cluster_id in related_ids]
-    last_measured = next((backup for backup in reversed(related) if backup.oldest_key_revisions), series[-1])
+    last_measured = _last_measured(series, related_ids)
     held, smallest_later, smallest_since_restore = [], series[-1], series[-1]
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
@@ -169,8 +180,13 @@ def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> 
     return frozenset(names)
 
 
-def _best_by_cluster_id(backups: Sequence[Contents]) -> tuple[Contents, ...]:
-    """Return, for each etcd cluster ID, the last backup that has about as many keys as the largest one."""
+def _best_by_cluster_id(held: Sequence[Contents], deficient: frozenset[str]) -> tuple[Contents, ...]:
+    """Return, for each etcd cluster ID, the last backup that has about as many keys as the largest one.
+
+    A deficient backup counts only if its etcd cluster has no other.
+    """
+    intact_ids = {backup.cluster_id for backup in held if backup.name not in deficient}
+    backups = [backup for backup in held if backup.name not in deficient or backup.cluster_id not in intact_ids]
     largest = {backup.cluster_id: backup for backup in sorted(backups, key=_key_count)}
     complete = [item for item in backups if not item.has_fewer_keys(largest[item.cluster_id], TURNOVER_FRACTION)]
     return tuple({backup.cluster_id: backup for backup in complete}.values())

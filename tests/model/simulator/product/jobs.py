@@ -19,7 +19,7 @@ from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
-from etcd_operator.core.backup.key_ages import oldest_key_revisions
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
 from etcd_operator.core.kube.names import Manifest
@@ -135,7 +135,10 @@ class Jobs:
         entries = live_puts(data.log[: data.commit])
         for revision, (_term, entry) in enumerate(data.log[: data.commit], data.revision_offset + 1):
             self._create_revisions.setdefault(entry, revision)
-        oldest = oldest_key_revisions(self._create_revisions[entry] for entry in entries)
+
+        async def read_key_ages() -> KeyAges:
+            return KeyAges.of([self._create_revisions[entry] for entry in entries])
+
         content = Backup(
             entries,
             data.revision,
@@ -154,7 +157,7 @@ class Jobs:
             latest_revision=data.revision,
             compacted_revision=0,
             keys=len(entries),
-            oldest_key_revisions=oldest if self._etcd.is_ready(process) else (),
+            read_key_ages=read_key_ages if self._etcd.is_ready(process) else None,
             confirmed=self._etcd.is_ready(process),
             hash=None,
             first=file,

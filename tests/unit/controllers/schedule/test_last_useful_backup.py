@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
-from etcd_operator.core.backup.key_ages import oldest_key_revisions
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, RESTORE_HISTORY, Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key
@@ -94,8 +94,9 @@ def test_collapse_pauses_retention(retention: Manifest, key_counts: list[int]) -
 
 def run_with_keys(world: Scheduled, revision: int, *created_at: range, leased: int = 0) -> None:
     """Complete a run with one key for each revision in the ranges, and with `leased` keys that have a lease."""
-    revisions = list(chain(*created_at))
-    world.run(len(revisions) + leased, revision=revision, oldestKeyRevisions=list(oldest_key_revisions(revisions)))
+    ages = KeyAges.of(list(chain(*created_at)))
+    key_ages = {"keys": ages.keys, "oldestRevisions": list(ages.oldest_revisions)}
+    world.run(ages.keys + leased, revision=revision, keyAges=key_ages)
 
 
 @pytest.mark.parametrize("survivors", [0, 1, 63])
@@ -109,6 +110,42 @@ def test_replaced_keys_pause_retention(survivors: int, new_keys: int) -> None:
     assert world.restore_status()["phase"] == "Failed"
     world.accept(world.retained()[-1])
     assert (len(world.retained()), world.is_paused()) == (1, False)
+
+
+def test_backup_with_unknown_key_ages_does_not_expire_the_last_one_with_known_ages() -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900))
+    world.run(901, 902, revision=1900)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 902], False)
+    run_with_keys(world, 2000, range(1000, 1903))
+    assert world.is_paused()
+
+
+@pytest.mark.parametrize(
+    ("created_at", "is_paused"), [(range(1000, 1900), True), (range(900), False), (range(1), False)]
+)
+def test_earlier_backup_needs_no_key_ages_to_be_held(created_at: range, is_paused: bool) -> None:
+    world = Scheduled()
+    world.run(900, revision=900)
+    run_with_keys(world, 1900, created_at, leased=900 - len(created_at))
+    assert world.is_paused() == is_paused
+
+
+@pytest.mark.parametrize("remaining", [0, 5])
+def test_events_do_not_hide_the_loss_of_all_other_keys(remaining: int) -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900), leased=2000)
+    run_with_keys(world, 5000, range(remaining), leased=2900)
+    assert world.is_paused()
+
+
+def test_held_backup_is_the_one_from_before_the_first_replacement() -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900))
+    run_with_keys(world, 3000, range(1000, 3000))
+    run_with_keys(world, 6000, range(4000, 6000))
+    held = world.named("EtcdBackupSchedule", "a")["status"]["heldBackups"]
+    assert [backup["keys"] for backup in held] == [900]
 
 
 def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
@@ -126,8 +163,9 @@ def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
         ([range(10)], [range(10), range(6000, 11_000)], 0),
         ([range(1)], [range(1)], 5000),
         ([], [range(6000, 6100)], 5000),
+        ([range(4)], [range(3), range(6000, 6001)], 4),
     ],
-    ids=["pods were replaced", "growth", "only events", "first keys without a lease"],
+    ids=["pods were replaced", "growth", "only events", "first keys without a lease", "one of few keys"],
 )
 def test_turnover_does_not_pause_retention(earlier: list[range], later: list[range], leased: int) -> None:
     world = Scheduled()

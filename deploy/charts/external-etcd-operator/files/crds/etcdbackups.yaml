@@ -552,15 +552,21 @@ spec:
                 keys:
                   description: Number of keys at status.revision.
                   type: integer
-                oldestKeyRevisions:
-                  description: Revisions that created the oldest, and the 4th, 16th and 64th oldest key without
-                    a lease. They show whether the keys of an earlier backup were replaced. Omitted for more than
-                    50,000 keys, or if they could not be read.
-                  type: array
-                  maxItems: 4
-                  x-kubernetes-list-type: atomic
-                  items:
-                    type: integer
+                keyAges:
+                  description: Ages of the keys, which show whether those of an earlier backup were replaced. Omitted
+                    if etcd had more than 50,000 keys, or if they could not be read.
+                  type: object
+                  properties:
+                    keys:
+                      description: Number of keys that have no lease.
+                      type: integer
+                    oldestRevisions:
+                      description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
+                      type: array
+                      maxItems: 4
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: integer
                 snapshotBytes:
                   description: Uncompressed size of the snapshot, in bytes.
                   type: integer

@@ -84,7 +84,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
         keys=status.keys,
-        oldest_key_revisions=contents.oldest_key_revisions,
+        key_ages=contents.key_ages,
         accepted=contents.is_accepted,
         history=contents.history,
         replaces=frozenset(filter(None, replaces)),

@@ -7,6 +7,7 @@ from zlib import crc32
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
 from etcd_operator.core.kube.names import Manifest
 
@@ -55,7 +56,7 @@ class BackupRecord:
     revision: int = 0
     snapshot_bytes: int = 0
     keys: int | None = None
-    oldest_key_revisions: tuple[int, ...] = ()
+    key_ages: KeyAges | None = None
     accepted: bool = False
     history: frozenset[str] = frozenset()
     replaces: frozenset[str] = frozenset()
@@ -72,7 +73,7 @@ class BackupRecord:
             name=self.name,
             cluster_id=self.cluster_id,
             keys=self.keys,
-            oldest_key_revisions=self.oldest_key_revisions,
+            key_ages=self.key_ages,
             is_accepted=self.accepted,
             history=self.history,
         )
