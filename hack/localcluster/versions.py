@@ -18,6 +18,8 @@ CONTAINERD_SUITE: Final = "trixie"
 OLDEST_GLIBC: Final = (2, 34)
 #: The Debian release that provides the C library and nft in the Kubernetes images.
 KUBERNETES_BASE_SUITE: Final = "bookworm"
+#: The Debian release of the local operator image. It has the Python version of the Containerfile's default base.
+OPERATOR_BASE_SUITE: Final = "trixie"
 
 HELM: Final = "4.2.0"
 #: The oldest Helm that the chart is tested with.

@@ -16,6 +16,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from localcluster import versions
 from localcluster.build import debian, pack
 from localcluster.build.cache import cache_dir, digest, entry, log_file, run
 from localcluster.build.images import DISTROLESS
@@ -59,7 +60,7 @@ def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
 
     Raises BuildError with the log's last lines.
     """
-    base = digest(Path(__file__), Path(pack.__file__), *BASE_PACKAGES, *BUILD_PACKAGES)
+    base = digest(Path(__file__), Path(pack.__file__), versions.OPERATOR_BASE_SUITE, *BASE_PACKAGES, *BUILD_PACKAGES)
     key = digest(base, *(part for name in INPUTS for part in (name, ROOT / name)))
     image = f"{NAME}:{tag or f'dev-{key}'}"
 
@@ -101,7 +102,8 @@ def _write_base(folder: Path, name: str, packages: Sequence[str]) -> Path:
     work = folder / "base"
     work.mkdir()
     root = work / "root.tar"
-    debian.write_root_file_system(root, packages, variant="extract", drop=BASE_EXCLUDED_PATHS)
+    suite = versions.OPERATOR_BASE_SUITE
+    debian.write_root_file_system(root, packages, variant="extract", suite=suite, drop=BASE_EXCLUDED_PATHS)
     # Build the CA bundle here, because the package's install script needs openssl and perl.
     debian.unpack("ca-certificates", work / "ca-certificates")
     files = sorted((work / "ca-certificates/usr/share/ca-certificates/mozilla").glob("*.crt"))

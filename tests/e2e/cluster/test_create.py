@@ -1,12 +1,14 @@
 """Creating an EtcdCluster: its status, its owned objects, and reads and writes."""
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
 import yaml
 
 from devtools import environment, feed, kube
+from devtools.project import OPERATOR, ROOT
 from e2e.framework.cluster import SMALL_RESOURCES, Cluster, Etcd, Manifest, condition_of, fresh_namespace, is_ready_pod
 from localcluster.cluster import Cluster as LocalCluster
 
@@ -58,6 +60,12 @@ def test_kubectl_get_shows_status_columns(plain: Etcd) -> None:
     name, *numbers, leader, version, state, _ = line.split()
     assert (name, numbers, version, state) == ("a", ["3", "3", "1"], "3.7.3", "Ready")
     assert leader in plain.pods()
+
+
+def test_operator_runs_on_the_python_version_of_the_released_image(cluster: Cluster) -> None:
+    (released,) = re.findall(r"^ARG BASE=.*/python:([0-9.]+)-", (ROOT / "Containerfile").read_text(), re.MULTILINE)
+    version = cluster.kubectl("-n", OPERATOR, "exec", f"deployment/{OPERATOR}", "--", "python3", "--version")
+    assert version.startswith(f"Python {released}.")
 
 
 def test_members_run_on_different_nodes(plain: Etcd) -> None:
