@@ -114,7 +114,7 @@ def compare_backups(backups: Sequence[Contents]) -> Succession:
         references.add(last_measured.name)
     deficient = _find_deficient(series, related_ids)
     return Succession(
-        held=_best_by_cluster_id(_find_held(series, related_ids), deficient),
+        held=_best_by_cluster_id(_find_held(series, related_ids, last_measured), deficient),
         deficient=deficient,
         references=frozenset(references),
     )
@@ -145,14 +145,13 @@ def _last_measured(series: Sequence[Contents], related_ids: frozenset[str]) -> C
     return next(measured, series[-1])
 
 
-def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[Contents]:
+def _find_held(series: Sequence[Contents], related_ids: frozenset[str], last_measured: Contents) -> list[Contents]:
     """Return the backups whose data the last one may lack, oldest first.
 
     A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
     if it goes back to before the collapse was seen, and brings nearly all keys back.
     """
     history = frozenset(entry for backup in series for entry in backup.history)
-    last_measured = _last_measured(series, related_ids)
     held, smallest_later, smallest_since_restore = [], series[-1], series[-1]
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
