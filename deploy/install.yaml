@@ -1254,10 +1254,12 @@ spec:
                   if etcd had more than 50,000 keys, or if they could not be read.
                 properties:
                   keys:
-                    description: Number of keys that have no lease.
+                    description: Number of keys that have no lease. In a large cluster, it includes all keys that
+                      were not read.
                     type: integer
                   oldestRevisions:
-                    description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
+                    description: Revisions that created the oldest of these keys, and, if all were read, the 4th,
+                      16th and 64th oldest.
                     items:
                       type: integer
                     maxItems: 4

@@ -87,9 +87,9 @@ class KeyAgesStatus(ApiModel):
     """Ages of the keys that have no lease."""
 
     keys: int = 0
-    """Number of keys that have no lease."""
+    """Number of keys that have no lease. In a large cluster, it includes all keys that were not read."""
     oldest_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] = ()
-    """Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest."""
+    """Revisions that created the oldest of these keys, and, if all were read, the 4th, 16th and 64th oldest."""
 
 
 class EtcdBackupStatus(ApiModel):

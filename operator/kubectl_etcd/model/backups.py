@@ -16,7 +16,7 @@ from etcd_operator.api.restore import (
 )
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
-from etcd_operator.core.backup.succession import Contents, compare_backups, describe_backups
+from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, describe_backups
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.errors import CommandError
@@ -43,8 +43,8 @@ def choose_latest(cluster: EtcdCluster, backups: Iterable[EtcdBackup]) -> EtcdBa
     contents = [Contents.of(backup) for backup in series]
     if held := compare_backups(contents).held:
         raise CommandError(
-            f"The latest backup of EtcdCluster {name} may lack the data of earlier ones. The candidates, oldest first, "
-            f"are {describe_backups((*held, contents[-1]))}. Choose one with --from."
+            f"The latest backup of EtcdCluster {name} may lack the data of earlier ones. {HOLD_EXPLANATION} "
+            f"The candidates, oldest first, are {describe_backups((*held, contents[-1]))}. Choose one with --from."
         )
     return series[-1]
 

@@ -17,19 +17,23 @@ import pytest
 from aetcd import rpc
 
 from devtools.s3_server import S3Server
-from etcd_operator.agent.backup.source import compacted_revision
+from etcd_operator.agent.backup.source import compacted_revision, read_key_ages
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.api.store import Store
+from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.snapshot import snapshot
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.etcd.model import Page, hex_id
 from etcd_operator.core.helper.protocol import EXIT_PERMANENT, EXIT_RETRYABLE, NAME_VARIABLE, TASK_VARIABLE
 from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS, LocalEtcd, etcd_program, local_etcd
 
 BUCKET = "etcd"
 MIB = 1 << 20
+#: etcd's default limit for a request.
+MAX_VALUE_MIB = 1.5
 
 
 @pytest.fixture(scope="module")
@@ -188,6 +192,29 @@ async def test_backup_records_the_ages_of_the_keys_without_a_lease(tmp_path: Pat
         done = (await harness.save(f"ages-{version}")).done
 
     assert done["key_ages"] == {"keys": 249, "oldest_revisions": [3, 7, 19, 67]}
+
+
+async def test_key_ages_of_a_large_cluster_are_read_in_few_small_pages(tmp_path: Path) -> None:
+    """etcd loads all values of a page at once. With 200 large values, it exceeded a memory limit of 512Mi."""
+    limits: list[int] = []
+
+    class RecordingClient(EtcdClient):
+        async def range(self, *arguments: Any, **options: Any) -> Page:
+            limits.append(options["limit"])
+            return await super().range(*arguments, **options)
+
+    async with local_etcd(tmp_path) as etcd, RecordingClient() as client:
+        await etcd.bootstrap(1)
+        endpoint = etcd.endpoint(await etcd.leader())
+        for batch in range(60):
+            keys = (f"{batch:02}/{number}".encode() for number in range(100))
+            await asyncio.gather(*(etcd.client.put(endpoint, key, b"x", timeout=20) for key in keys))
+
+        ages = await read_key_ages(client, endpoint)
+
+    assert max(limits) * MAX_VALUE_MIB <= 32
+    assert sum(limits) < 6000
+    assert ages == KeyAges(keys=6000, oldest_revisions=(2,))
 
 
 async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:

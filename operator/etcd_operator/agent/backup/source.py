@@ -28,8 +28,10 @@ QUORUM_WAIT_SECONDS = 20.0
 QUORUM_POLL_SECONDS = 1.0
 #: The snapshot fails if etcd sends no data for this long. etcd first writes to its disk, which can hang.
 SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
-#: etcd counts all remaining keys for each page, so the time to list keys grows quadratically, and it delays writes.
-MAX_LISTED_KEYS = 50_000
+#: etcd loads all values of a page at once, and each can have 1.5 MiB. A larger page could exceed its memory limit.
+KEYS_PER_PAGE = 16
+#: etcd counts all remaining keys for each page, which delays writes. The number of pages must therefore be small.
+MAX_LISTED_KEYS = 4096
 LIST_TIMEOUT_SECONDS = 30.0
 
 
@@ -82,18 +84,21 @@ async def find_source(
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint) -> KeyAges | None:
     """Return the ages of the present keys, or None if they cannot be read soon. The backup is valid without them."""
     create_revisions: list[int] = []
+    listed_keys = unread_keys = 0
     try:
         async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
             keys, _ = await client.count(endpoint)
-            if keys > MAX_LISTED_KEYS:
-                return None
             # With `keys_only`, etcd 3.7 omits the leases. To sort by age, etcd would load all values at once.
-            async for page in read_pages(client, endpoint, b"\0", b"\0", revision=0):
+            async for page in read_pages(client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE):
                 create_revisions += (pair.create_revision for pair in page.pairs if not pair.lease)
+                listed_keys += len(page.pairs)
+                if page.more and listed_keys >= MAX_LISTED_KEYS:
+                    unread_keys = max(1, keys - listed_keys)  # Clients may have created keys since the count.
+                    break
     except (EtcdError, TimeoutError) as error:
         print(f"Cannot read the ages of the keys: {error!r}", flush=True)
         return None
-    return KeyAges.of(create_revisions)
+    return KeyAges.of(create_revisions, unread_keys=unread_keys)
 
 
 def snapshot_error(member: str, cause: Exception) -> AgentError:

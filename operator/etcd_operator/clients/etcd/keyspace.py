@@ -154,7 +154,7 @@ async def read_pages(
         revision: None reads all pages at the revision of the first. 0 reads each at the latest revision.
         max_keys: The limit for a page. etcd loads all of a page's values, even if the response is then too large.
     """
-    cursor, limit = start, KEYS_PER_PAGE
+    cursor, limit = start, min(KEYS_PER_PAGE, max_keys)
     while True:
         try:
             page = await etcd.range(endpoint, cursor, end, limit=limit, revision=revision or 0, keys_only=keys_only)

@@ -11,7 +11,7 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.succession import describe_backups
+from etcd_operator.core.backup.succession import HOLD_EXPLANATION, describe_backups
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.core.problem import Problem
@@ -139,8 +139,8 @@ def _describe_pause(observed: Observation) -> str:
     last, namespace = observed.good_backups[-1], observed.schedule.metadata.namespace
     return (
         f"Retention is paused, and restores by scheduleRef fail, because {describe_backups([last.contents])} may lack "
-        f"the data of {describe_backups(observed.succession.held)}. If data was lost, restore a backup by name. "
-        "To let the earlier backups expire, run: "
+        f"the data of {describe_backups(observed.succession.held)}. {HOLD_EXPLANATION} "
+        "If data was lost, restore a backup by name. To let the earlier backups expire, run: "
         f"kubectl annotate -n {namespace} etcdbackup {last.name} {ACCEPT_DATA}={last.cluster_id}"
     )
 

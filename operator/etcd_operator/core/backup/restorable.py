@@ -13,7 +13,7 @@ from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
-from etcd_operator.core.backup.succession import Contents, describe_backups
+from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.problem import Problem, sentences
@@ -57,7 +57,8 @@ def choose_scheduled_backup(schedule: EtcdBackupSchedule) -> str | Problem:
     )
     message = (
         f"No data was restored, because the latest backup of EtcdBackupSchedule {name} may lack the data of earlier "
-        f"ones. The candidates, oldest first, are {candidates}. Create another EtcdRestore with from.backupRef."
+        f"ones. {HOLD_EXPLANATION} The candidates, oldest first, are {candidates}. "
+        "Create another EtcdRestore with from.backupRef."
     )
     return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
 

@@ -24,6 +24,8 @@ from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
 COLLAPSE_FRACTION = 0.5
 #: A key count above this fraction of an earlier one is ordinary turnover.
 TURNOVER_FRACTION = 0.9
+#: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
+HOLD_EXPLANATION = "The data is unrelated, or most keys without a lease were deleted or replaced."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

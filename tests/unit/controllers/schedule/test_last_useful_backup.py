@@ -92,9 +92,9 @@ def test_collapse_pauses_retention(retention: Manifest, key_counts: list[int]) -
     assert [event.split(":")[0] for event in world.events] == ["RetentionPaused"]
 
 
-def run_with_keys(world: Scheduled, revision: int, *created_at: range, leased: int = 0) -> None:
-    """Complete a run with one key for each revision in the ranges, and with `leased` keys that have a lease."""
-    ages = KeyAges.of(list(chain(*created_at)))
+def run_with_keys(world: Scheduled, revision: int, *created_at: range, leased: int = 0, unread: int = 0) -> None:
+    """Complete a run with one key for each revision in the ranges, with `leased` keys, and with `unread` keys."""
+    ages = KeyAges.of(list(chain(*created_at)), unread_keys=unread)
     key_ages = {"keys": ages.keys, "oldestRevisions": list(ages.oldest_revisions)}
     world.run(ages.keys + leased, revision=revision, keyAges=key_ages)
 
@@ -110,6 +110,22 @@ def test_replaced_keys_pause_retention(survivors: int, new_keys: int) -> None:
     assert world.restore_status()["phase"] == "Failed"
     world.accept(world.retained()[-1])
     assert (len(world.retained()), world.is_paused()) == (1, False)
+
+
+@pytest.mark.parametrize(("survivors", "is_paused"), [(0, True), (1, False)])
+def test_large_cluster_pauses_retention_if_no_key_that_was_read_is_old(survivors: int, is_paused: bool) -> None:
+    world = Scheduled()
+    run_with_keys(world, 100_000, range(4000), unread=96_000)
+    run_with_keys(world, 300_000, range(survivors), range(200_000, 204_000), unread=96_000)
+    assert world.is_paused() == is_paused
+
+
+def test_message_explains_a_pause_between_backups_of_equal_size() -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900))
+    run_with_keys(world, 1900, range(1000, 1900))
+    for status in (world.named("EtcdBackupSchedule", "a")["status"], world.restore_status()):
+        assert "deleted or replaced" in status["message"]
 
 
 def test_backup_with_unknown_key_ages_does_not_expire_the_last_one_with_known_ages() -> None:
