@@ -554,21 +554,23 @@ spec:
                   type: integer
                 keyAges:
                   description: Ages of the keys, which show whether those of an earlier backup were replaced. Omitted
-                    if etcd had more than 50,000 keys, or if they could not be read.
+                    if unknown.
                   type: object
                   properties:
                     keys:
-                      description: Number of keys that have no lease. In a large cluster, it includes all keys that
-                        were not read.
+                      description: Number of keys that have no lease.
                       type: integer
                     oldestRevisions:
-                      description: Revisions that created the oldest of these keys, and, if all were read, the 4th,
-                        16th and 64th oldest.
+                      description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
                       type: array
                       maxItems: 4
                       x-kubernetes-list-type: atomic
                       items:
                         type: integer
+                    sampled:
+                      description: Whether the other fields describe a sample, because etcd had more than 4,096
+                        keys.
+                      type: boolean
                 snapshotBytes:
                   description: Uncompressed size of the snapshot, in bytes.
                   type: integer

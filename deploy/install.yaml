@@ -1251,20 +1251,21 @@ spec:
                 type: string
               keyAges:
                 description: Ages of the keys, which show whether those of an earlier backup were replaced. Omitted
-                  if etcd had more than 50,000 keys, or if they could not be read.
+                  if unknown.
                 properties:
                   keys:
-                    description: Number of keys that have no lease. In a large cluster, it includes all keys that
-                      were not read.
+                    description: Number of keys that have no lease.
                     type: integer
                   oldestRevisions:
-                    description: Revisions that created the oldest of these keys, and, if all were read, the 4th,
-                      16th and 64th oldest.
+                    description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
                     items:
                       type: integer
                     maxItems: 4
                     type: array
                     x-kubernetes-list-type: atomic
+                  sampled:
+                    description: Whether the other fields describe a sample, because etcd had more than 4,096 keys.
+                    type: boolean
                 type: object
               keys:
                 description: Number of keys at status.revision.

@@ -87,9 +87,11 @@ class KeyAgesStatus(ApiModel):
     """Ages of the keys that have no lease."""
 
     keys: int = 0
-    """Number of keys that have no lease. In a large cluster, it includes all keys that were not read."""
+    """Number of keys that have no lease."""
     oldest_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] = ()
-    """Revisions that created the oldest of these keys, and, if all were read, the 4th, 16th and 64th oldest."""
+    """Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest."""
+    sampled: bool = False
+    """Whether the other fields describe a sample, because etcd had more than 4,096 keys."""
 
 
 class EtcdBackupStatus(ApiModel):
@@ -131,9 +133,7 @@ class EtcdBackupStatus(ApiModel):
     keys: int | None = None
     """Number of keys at status.revision."""
     key_ages: KeyAgesStatus | None = None
-    """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if etcd had more than
-    50,000 keys, or if they could not be read.
-    """
+    """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot, in bytes."""
     snapshot_sha256: ShortText | None = Field(default=None, alias="snapshotSHA256")

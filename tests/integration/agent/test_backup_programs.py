@@ -23,7 +23,6 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.snapshot import snapshot
-from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Page, hex_id
@@ -191,30 +190,37 @@ async def test_backup_records_the_ages_of_the_keys_without_a_lease(tmp_path: Pat
 
         done = (await harness.save(f"ages-{version}")).done
 
-    assert done["key_ages"] == {"keys": 249, "oldest_revisions": [3, 7, 19, 67]}
+    assert done["key_ages"] == {"keys": 249, "oldest_revisions": [3, 7, 19, 67], "sampled": False}
 
 
-async def test_key_ages_of_a_large_cluster_are_read_in_few_small_pages(tmp_path: Path) -> None:
+async def test_key_ages_of_a_large_cluster_are_sampled_in_small_pages(tmp_path: Path) -> None:
     """etcd loads all values of a page at once. With 200 large values, it exceeded a memory limit of 512Mi."""
-    limits: list[int] = []
+    pages: list[tuple[int, Page]] = []
 
     class RecordingClient(EtcdClient):
         async def range(self, *arguments: Any, **options: Any) -> Page:
-            limits.append(options["limit"])
-            return await super().range(*arguments, **options)
+            page = await super().range(*arguments, **options)
+            pages.append((options["limit"], page))
+            return page
 
     async with local_etcd(tmp_path) as etcd, RecordingClient() as client:
         await etcd.bootstrap(1)
         endpoint = etcd.endpoint(await etcd.leader())
-        for batch in range(60):
-            keys = (f"{batch:02}/{number}".encode() for number in range(100))
+        # The 100 oldest keys come last in key order.
+        newer = (parent + b"%d" % batch for parent in (b"/jobs/", b"/locks/\xff") for batch in range(30))
+        for prefix in (b"/users", *newer):
+            keys = (prefix + b"/%d" % number for number in range(100))
             await asyncio.gather(*(etcd.client.put(endpoint, key, b"x", timeout=20) for key in keys))
 
         ages = await read_key_ages(client, endpoint)
 
-    assert max(limits) * MAX_VALUE_MIB <= 32
-    assert sum(limits) < 6000
-    assert ages == KeyAges(keys=6000, oldest_revisions=(2,))
+    read = [pair.key for _, page in pages for pair in page.pairs]
+    assert max(limit for limit, _ in pages) * MAX_VALUE_MIB <= 32
+    assert len(set(read)) == len(read) <= 4096
+    assert ages is not None
+    assert (ages.keys, ages.sampled) == (len(read), True)
+    assert ages.max_keys_from(101) is None, "the sample has 64 of the oldest keys"
+    assert ages.max_keys_from(1) == 0
 
 
 async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:

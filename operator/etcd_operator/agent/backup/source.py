@@ -14,7 +14,7 @@ from etcd_operator.agent.backup.member_choice import (
 )
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.keyspace import read_pages
+from etcd_operator.clients.etcd.keyspace import read_pages, sample_pages
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
 from etcd_operator.core.backup.key_ages import KeyAges
@@ -30,8 +30,8 @@ QUORUM_POLL_SECONDS = 1.0
 SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
 #: etcd loads all values of a page at once, and each can have 1.5 MiB. A larger page could exceed its memory limit.
 KEYS_PER_PAGE = 16
-#: etcd counts all remaining keys for each page, which delays writes. The number of pages must therefore be small.
-MAX_LISTED_KEYS = 4096
+#: For each page, etcd counts all keys in the requested range, which delays writes. Larger clusters are sampled.
+MAX_PAGES = 256
 LIST_TIMEOUT_SECONDS = 30.0
 
 
@@ -83,22 +83,22 @@ async def find_source(
 
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint) -> KeyAges | None:
     """Return the ages of the present keys, or None if they cannot be read soon. The backup is valid without them."""
-    create_revisions: list[int] = []
-    listed_keys = unread_keys = 0
     try:
         async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
             keys, _ = await client.count(endpoint)
+            sampled = keys > MAX_PAGES * KEYS_PER_PAGE
             # With `keys_only`, etcd 3.7 omits the leases. To sort by age, etcd would load all values at once.
-            async for page in read_pages(client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE):
-                create_revisions += (pair.create_revision for pair in page.pairs if not pair.lease)
-                listed_keys += len(page.pairs)
-                if page.more and listed_keys >= MAX_LISTED_KEYS:
-                    unread_keys = max(1, keys - listed_keys)  # Clients may have created keys since the count.
-                    break
+            if sampled:
+                pages = sample_pages(client, endpoint, max_pages=MAX_PAGES, max_keys=KEYS_PER_PAGE)
+            else:
+                pages = read_pages(client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE)
+            create_revisions = [pair.create_revision async for page in pages for pair in page.pairs if not pair.lease]
     except (EtcdError, TimeoutError) as error:
         print(f"Cannot read the ages of the keys: {error!r}", flush=True)
         return None
-    return KeyAges.of(create_revisions, unread_keys=unread_keys)
+    if sampled and not create_revisions:
+        return None
+    return KeyAges.of(create_revisions, sampled=sampled)
 
 
 def snapshot_error(member: str, cause: Exception) -> AgentError:

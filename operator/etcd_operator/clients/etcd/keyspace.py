@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import heapq
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
@@ -174,6 +175,36 @@ async def read_pages(
         if sum(len(pair.key) + len(pair.value) for pair in page.pairs) < MAX_DATA_BYTES / 4:
             limit = min(max_keys, 2 * limit)
         del page
+
+
+async def sample_pages(etcd: EtcdClient, endpoint: Endpoint, *, max_pages: int, max_keys: int) -> AsyncIterator[Page]:
+    """Yield pages from all parts of the keyspace, at the latest revision, and no key twice. Raises `EtcdError`.
+
+    After each page, the rest of its range is split where a prefix of the last key ends. Ranges with shorter prefixes
+    are read first, so a prefix with many keys does not crowd out the others.
+    """
+    ranges = [(0, b"\0", b"\0")]  # The prefix length, the start and the end. For etcd, the end "\0" is unbounded.
+    for _ in range(max_pages):
+        if not ranges:
+            return
+        _length, start, end = heapq.heappop(ranges)
+        page = await anext(read_pages(etcd, endpoint, start, end, revision=0, max_keys=max_keys))
+        yield page
+        if page.more and page.pairs:
+            for rest in _split_after(page.pairs[-1].key, end):
+                heapq.heappush(ranges, rest)
+
+
+def _split_after(key: bytes, end: bytes) -> list[tuple[int, bytes, bytes]]:
+    """Split the range between `key` and `end` at the end of the key's shortest prefix that ends in the range."""
+    start = key + b"\0"
+    for length, byte in enumerate(key, 1):
+        if byte == 0xFF:
+            continue  # This prefix ends where the previous one does.
+        boundary = key[: length - 1] + bytes([byte + 1])
+        if end == b"\0" or boundary < end:
+            return [(length, boundary, end), (length + 1, start, boundary)]
+    return [(len(key), start, end)]
 
 
 async def hash_keyspace_with_failover(

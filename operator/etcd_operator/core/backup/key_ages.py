@@ -4,8 +4,7 @@ etcd stores the revision at which each key was created. Each backup records that
 If its 16th oldest key was created after an earlier backup, at most 15 keys of that backup are left. Ordinary turnover,
 such as that of pods, spares the oldest keys. Keys with a lease are left out, because they are meant to disappear.
 
-A backup of a large cluster reads only some of the keys. They cannot show how many old keys are left elsewhere, so only
-the oldest is recorded. If even that one is new, the earlier keys are taken to be gone.
+A backup of a large cluster reads a sample of the keys, which then stands for all of them.
 """
 
 from collections.abc import Collection
@@ -23,15 +22,16 @@ class KeyAges:
 
     keys: int
     oldest_revisions: tuple[int, ...]
+    sampled: bool = False
 
     @classmethod
-    def of(cls, create_revisions: Collection[int], *, unread_keys: int = 0) -> Self:
-        """Summarize the keys without a lease that were read. The `unread_keys` count as having no lease."""
-        oldest = nsmallest(1 if unread_keys else RANKS[-1], create_revisions)
+    def of(cls, create_revisions: Collection[int], *, sampled: bool = False) -> Self:
+        oldest = nsmallest(RANKS[-1], create_revisions)
         revisions = tuple(oldest[rank - 1] for rank in RANKS if rank <= len(oldest))
-        return cls(keys=len(create_revisions) + unread_keys, oldest_revisions=revisions)
+        return cls(keys=len(create_revisions), oldest_revisions=revisions, sampled=sampled)
 
-    def max_keys_from(self, revision: int) -> int:
-        """Return how many of the keys can at most have existed at `revision`."""
+    def max_keys_from(self, revision: int) -> int | None:
+        """Return how many of the keys can at most have existed at `revision`, or None if no limit is known."""
         ranked = zip(RANKS, self.oldest_revisions, strict=False)
-        return next((rank - 1 for rank, created in ranked if created > revision), self.keys)
+        total = None if self.sampled else self.keys
+        return next((rank - 1 for rank, created in ranked if created > revision), total)

@@ -103,7 +103,9 @@ class BackupManifest:
             values["recipients"] = tuple(map(str, data.get("recipients", ())))
             if ages := data.get("key_ages"):
                 revisions = tuple(map(int, ages["oldest_revisions"]))
-                values["key_ages"] = KeyAges(keys=int(ages["keys"]), oldest_revisions=revisions)
+                values["key_ages"] = KeyAges(
+                    keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"])
+                )
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
         except (KeyError, TypeError, ValueError) as error:

@@ -52,7 +52,7 @@ class Contents:
             cluster_id=cluster_id,
             keys=backup.status.keys,
             revision=backup.status.revision,
-            key_ages=KeyAges(keys=ages.keys, oldest_revisions=ages.oldest_revisions) if ages else None,
+            key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
             is_accepted=is_accepted,
             history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
         )
@@ -80,6 +80,8 @@ class Contents:
         if self.key_ages is None or earlier.revision is None or earlier.keys is None:
             return False
         remaining = self.key_ages.max_keys_from(earlier.revision)
+        if remaining is None:
+            return False
         if earlier.key_ages is not None:
             return remaining < COLLAPSE_FRACTION * earlier.key_ages.keys
         # Most of the earlier keys may have had a lease, so the number of keys without one proves nothing by itself.

@@ -94,9 +94,9 @@ def test_collapse_pauses_retention(retention: Manifest, key_counts: list[int]) -
 
 def run_with_keys(world: Scheduled, revision: int, *created_at: range, leased: int = 0, unread: int = 0) -> None:
     """Complete a run with one key for each revision in the ranges, with `leased` keys, and with `unread` keys."""
-    ages = KeyAges.of(list(chain(*created_at)), unread_keys=unread)
-    key_ages = {"keys": ages.keys, "oldestRevisions": list(ages.oldest_revisions)}
-    world.run(ages.keys + leased, revision=revision, keyAges=key_ages)
+    ages = KeyAges.of(list(chain(*created_at)), sampled=bool(unread))
+    key_ages = {"keys": ages.keys, "oldestRevisions": list(ages.oldest_revisions), "sampled": ages.sampled}
+    world.run(ages.keys + leased + unread, revision=revision, keyAges=key_ages)
 
 
 @pytest.mark.parametrize("survivors", [0, 1, 63])
@@ -112,12 +112,21 @@ def test_replaced_keys_pause_retention(survivors: int, new_keys: int) -> None:
     assert (len(world.retained()), world.is_paused()) == (1, False)
 
 
-@pytest.mark.parametrize(("survivors", "is_paused"), [(0, True), (1, False)])
-def test_large_cluster_pauses_retention_if_no_key_that_was_read_is_old(survivors: int, is_paused: bool) -> None:
+@pytest.mark.parametrize(("survivors", "is_paused"), [(0, True), (63, True), (64, False)])
+def test_large_cluster_pauses_retention_if_few_sampled_keys_are_old(survivors: int, is_paused: bool) -> None:
     world = Scheduled()
     run_with_keys(world, 100_000, range(4000), unread=96_000)
     run_with_keys(world, 300_000, range(survivors), range(200_000, 204_000), unread=96_000)
     assert world.is_paused() == is_paused
+
+
+def test_size_of_a_sample_does_not_pause_retention() -> None:
+    world = Scheduled()
+    run_with_keys(world, 10_000, range(4000))
+    run_with_keys(world, 20_000, range(1000), leased=2000, unread=3000)
+    assert not world.is_paused()
+    run_with_keys(world, 30_000, range(4000), leased=2000)
+    assert (len(world.retained()), world.is_paused()) == (1, False)
 
 
 def test_message_explains_a_pause_between_backups_of_equal_size() -> None:
