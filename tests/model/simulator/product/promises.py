@@ -52,6 +52,8 @@ class Promises:
         self._staged_for: dict[int, RestoreRequest | None] = {}
         #: The ID of the etcd cluster that last had a leader, by EtcdCluster.
         self._running_id: dict[str, int] = {}
+        #: By EtcdCluster, the tenants' keys that it got from its bootstrap backup and never acknowledged itself.
+        self._inherited_keys: dict[str, frozenset[str]] = {}
         world.observers.append(self._check_true_state)
         world.queue.on_reconciled = self._check_status
         world.store.on_delete = self._check_deleted_claim
@@ -162,7 +164,7 @@ class Promises:
             require(1, not lost, f"a migration replaced {_some(lost)}")
         else:
             self._check_restore_consent(cluster, request, lost)
-            self._ledger.give_up(lost)
+            self._ledger.give_up(lost | (self._inherited_keys.get(cluster, frozenset()) - keys))
 
     def _accept_bootstrap_from_backup(self, cluster: str, keys: Set[str]) -> None:
         """A user who chooses a backup of a tenant's data for a new cluster gives up what that tenant wrote later.
@@ -174,6 +176,9 @@ class Promises:
         for tenant, acknowledged in self._ledger.of_tenant.items():
             if any(f"/{tenant}-" in key for key in keys):
                 acknowledged &= keys
+        self._inherited_keys[cluster] = frozenset(
+            key for acknowledged in self._ledger.of_tenant.values() for key in acknowledged & keys
+        )
 
     def _check_restore_consent(self, cluster: str, request: RestoreRequest, lost: Set[str]) -> None:
         intent = self._ledger.restores.get((request.id, request.rollback))
