@@ -22,6 +22,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_finish() -> None:
     """Keep the garbage collector from scanning all imported modules and collected tests again and again."""
     gc.freeze()
+    gc.set_threshold(100_000)  # Frequent collections would take a tenth of the simulator's time.
 
 
 @pytest.hookimpl(tryfirst=True)  # The markers must exist before pytest evaluates `-m`.
