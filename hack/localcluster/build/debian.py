@@ -95,7 +95,13 @@ def unpack(package: str, folder: Path) -> None:
 
 
 def write_root_file_system(
-    archive: Path, packages: Iterable[str], *, variant: str, suite: str = "", drop: Iterable[str] = ()
+    archive: Path,
+    packages: Iterable[str],
+    *,
+    variant: str,
+    suite: str = "",
+    architecture: str = "",
+    drop: Iterable[str] = (),
 ) -> None:
     """Write a tar of a Debian root file system with `packages` and their dependencies.
 
@@ -103,6 +109,7 @@ def write_root_file_system(
         variant: The mmdebstrap variant. "extract" only unpacks, without maintainer scripts or dpkg.
             "custom" installs exactly the named packages.
         suite: The Debian release, or "" for that of the host.
+        architecture: The Debian architecture, or "" for that of the host. Another one requires the variant "extract".
         drop: Globs of paths to exclude.
     """
     excluded = [
@@ -119,6 +126,7 @@ def write_root_file_system(
             "mmdebstrap",
             "--mode=root" if os.geteuid() == 0 else "--mode=auto",
             f"--variant={variant}",
+            *([f"--architectures={architecture}"] if architecture else []),
             f"--include={','.join(packages)}",
             *[f"--dpkgopt=path-exclude={glob}" for glob in excluded],
             "--aptopt=Acquire::Retries 3",

@@ -73,13 +73,19 @@ def environment(
     return {**os.environ, **variables, **keys}
 
 
-async def run(program: str, environ: Mapping[str, str], result: Path, *arguments: str) -> ProgramResult:
+async def run(
+    program: str,
+    environ: Mapping[str, str],
+    result: Path,
+    *arguments: str,
+    python: Sequence[str | Path] = (sys.executable,),
+) -> ProgramResult:
     """Run an agent program in a subprocess, as its container does."""
-    return await asyncio.to_thread(_run, program, environ, result, arguments)
+    command = [*python, "-m", "etcd_operator.agent", program, *arguments, f"--result={result}"]
+    return await asyncio.to_thread(_run, command, environ, result)
 
 
-def _run(program: str, environ: Mapping[str, str], result: Path, arguments: Sequence[str]) -> ProgramResult:
-    command = [sys.executable, "-m", "etcd_operator.agent", program, *arguments, f"--result={result}"]
+def _run(command: Sequence[str | Path], environ: Mapping[str, str], result: Path) -> ProgramResult:
     done = subprocess.run(
         command, env={**environ, "MALLOC_ARENA_MAX": "2"}, capture_output=True, text=True, check=False
     )
