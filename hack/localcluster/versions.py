@@ -26,7 +26,11 @@ HELM: Final = "4.2.0"
 OLDEST_HELM: Final = "3.14.4"
 
 RUNC: Final = "1.4.1"
-PROMETHEUS: Final = "2.34.0"
+#: The Go module of Prometheus 3.16.0.
+PROMETHEUS_MODULE: Final = "0.316.0"
+PROMETHEUS_OPERATOR: Final = "0.93.0"
+#: The Go module with which Flux evaluates health checks.
+FLUX_RUNTIME: Final = "0.117.0"
 ARGO_CD: Final = "3.4.3"
 COREDNS: Final = "1.8.4"
 CERT_MANAGER: Final = "1.21.3"
@@ -68,6 +72,9 @@ EXTRA_GO_MODULES: Final = {
     "versitygw": {"github.com/versity/versitygw": "1.8.0"},  # an S3 server, for tests of backups
     "cert-manager": {"github.com/cert-manager/cert-manager": CERT_MANAGER},
     "kwok": {"sigs.k8s.io/kwok": KWOK},
+    "prometheus": {"github.com/prometheus/prometheus": PROMETHEUS_MODULE},
+    "prometheus-operator": {"github.com/prometheus-operator/prometheus-operator": PROMETHEUS_OPERATOR},
+    "flux": {"github.com/fluxcd/pkg/runtime": FLUX_RUNTIME},
 }
 
 #: kubeadm's default registry. The image names below match those that kubeadm requests.

@@ -25,13 +25,13 @@ SECONDS_PER_1000_PACKAGES = 80.0
 LINK_SECONDS = 30.0
 
 #: All programs use the same flags so that shared packages compile once. The flags disable per-program profiles (PGO),
-#: debug data that the linker would strip (DWARF), and gRPC tracing.
+#: debug data that the linker would strip (DWARF), gRPC tracing, and the cloud providers' SDKs in Prometheus.
 FLAGS = (
     "-trimpath",
     "-buildvcs=false",
     "-pgo=off",
     "-gcflags=all=-dwarf=false",
-    "-tags=grpcnotrace",
+    "-tags=grpcnotrace,remove_all_sd,enable_kubernetes_sd",
 )
 
 #: The version that a module's programs report. Kubernetes also derives its enabled features from it.

@@ -53,22 +53,25 @@ def argocd(progress: Progress) -> Path:
     return conda.ensure_prefix({"argocd-cli": versions.ARGO_CD}, progress) / "bin" / "argocd"
 
 
+def flux_health(progress: Progress) -> Path:
+    """Return a program that evaluates Flux's health checks without a cluster (`go/extra/flux`)."""
+    return gobuild.extra_programs("flux", progress) / "flux-health"
+
+
 def prometheus(progress: Progress) -> Path:
-    """Return the Prometheus server. Debian's build lacks Kubernetes service discovery."""
-    return conda.ensure_prefix({"prometheus": versions.PROMETHEUS}, progress) / "bin" / "prometheus"
+    """Return a directory with prometheus and promtool. The packaged versions are older than Prometheus 3."""
+    return gobuild.extra_programs("prometheus", progress)
 
 
-def promtool(progress: Progress) -> Path:
-    """Return Debian's promtool. The conda-forge package does not include it."""
-    program = "usr/bin/promtool"
+def prometheus_operator(progress: Progress) -> Path:
+    """Return the Prometheus Operator."""
+    return gobuild.extra_programs("prometheus-operator", progress) / "operator"
 
-    def extract(target: Path) -> None:
-        with progress.step("Downloading promtool from Debian", estimate=10):
-            debian.unpack("prometheus", target)
-            if not (target / program).exists():  # Releases after Debian 12 have a separate package.
-                debian.unpack("promtool", target)
 
-    return entry("promtool", "debian", extract) / program
+def prometheus_operator_crds(progress: Progress) -> Path:
+    """Return the directory with the Prometheus Operator's CRDs."""
+    module = "github.com/prometheus-operator/prometheus-operator"
+    return gobuild.dependency_source("prometheus-operator", module, progress) / "example" / "prometheus-operator-crd"
 
 
 def age_and_zstd(progress: Progress) -> Path:

@@ -176,7 +176,7 @@ def test_only_expected_alerts_fire(tmp_path: Path) -> None:
         )
     path = tmp_path / "tests.yaml"
     path.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}))
-    subprocess.run([programs.promtool(Progress()), "test", "rules", path], check=True, timeout=120)
+    subprocess.run([programs.prometheus(Progress()) / "promtool", "test", "rules", path], check=True, timeout=120)
 
 
 def test_every_alert_has_case_and_runbook() -> None:

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus 2.34 or later. The chart wraps this file in a PrometheusRule.
+# Alert rules for Prometheus. The chart wraps this file in a PrometheusRule.
 # Without the Prometheus Operator, list it under rule_files, and use the jobs in scrape-configs.yaml.
 #
 # The operator's series have a gap when its leader changes. last_over_time prevents warnings from resolving in that gap.

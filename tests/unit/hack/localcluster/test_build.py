@@ -182,7 +182,7 @@ def test_go_is_installed_only_if_path_has_no_suitable_version(
 def test_fallback_go_version_satisfies_every_module() -> None:
     modules = [gobuild.SOURCE, *(gobuild.SOURCE / "extra" / name for name in versions.EXTRA_GO_MODULES)]
     for module in modules:
-        assert toolchain.parse_version(toolchain.GO_BIN_VERSION) >= toolchain.required_go(module), module
+        assert toolchain.parse_version(toolchain.GO_BIN_VERSIONS[-1]) >= toolchain.required_go(module), module
 
 
 def test_versions_match_go_modules() -> None:
