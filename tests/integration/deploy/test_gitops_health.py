@@ -1,4 +1,4 @@
-"""Argo CD evaluates the documented health check on statuses that the controllers wrote in the simulator."""
+"""Argo CD and Flux evaluate the documented health checks on statuses that the controllers wrote in the simulator."""
 
 import json
 import subprocess
@@ -7,8 +7,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+import yaml
 
 from devtools.project import ROOT
+from etcd_operator.core.kube.names import Manifest
 from localcluster.build import programs
 from localcluster.progress import Progress
 from model.scenarios.product.test_promises import BACKUP, BINDING, CLUSTER, RESTORE, SCHEDULE, start_cluster
@@ -18,8 +20,16 @@ from support.docs import code_blocks
 
 pytestmark = pytest.mark.platform
 
-#: Returns Argo CD's health status of an object, given its kind and name.
-Health = Callable[[str, str], str]
+#: Returns the health of an object in Argo CD and in Flux, given its kind and name.
+Health = Callable[[str, str], tuple[str, str]]
+
+HEALTHY = ("Healthy", "Current")
+PROGRESSING = ("Progressing", "InProgress")
+FAILED = ("Degraded", "Failed")
+#: Flux keeps waiting, because the operator or the user can still resolve the problem.
+DEGRADED = ("Degraded", "InProgress")
+
+GUIDE = (ROOT / "docs/content/how-to/gitops.md").read_text()
 
 
 @pytest.fixture
@@ -28,39 +38,52 @@ def world() -> Iterator[Simulation]:
         yield simulation
 
 
-@pytest.fixture
-def health(world: Simulation, tmp_path: Path) -> Health:
-    blocks = code_blocks((ROOT / "docs/content/how-to/gitops.md").read_text(), "yaml")
-    (settings,) = (block for block in blocks if "name: argocd-cm" in block)
-    (tmp_path / "settings.yaml").write_text(settings)
+def argo_cd_health(manifest: Manifest, folder: Path) -> str:
+    (settings,) = (block for block in code_blocks(GUIDE, "yaml") if "name: argocd-cm" in block)
+    (folder / "settings.yaml").write_text(settings)
+    (folder / "object.json").write_text(json.dumps(manifest))
     arguments = "admin settings resource-overrides health object.json --argocd-cm-path=settings.yaml"
     command = [str(programs.argocd(Progress())), *arguments.split()]
+    result = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, timeout=60)
+    assert result.stdout.startswith("STATUS: "), result
+    return result.stdout.split()[1]
 
-    def evaluate(kind: str, name: str) -> str:
-        (tmp_path / "object.json").write_text(json.dumps(world.store.get(kind, name)))
-        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=60)
-        assert result.stdout.startswith("STATUS: "), result
-        return result.stdout.split()[1]
+
+def flux_health(manifest: Manifest) -> str:
+    (kustomization,) = (block for block in code_blocks(GUIDE, "text") if "healthCheckExprs" in block)
+    checks = yaml.safe_load(kustomization)["spec"]["healthCheckExprs"]
+    if manifest["kind"] not in {check["kind"] for check in checks}:
+        checks.append({**checks[0], "kind": manifest["kind"]})  # The guide says to repeat the first entry.
+    request = json.dumps({"healthCheckExprs": checks, "object": manifest})
+    return subprocess.check_output([programs.flux_health(Progress())], input=request, text=True, timeout=60).strip()
+
+
+@pytest.fixture
+def health(world: Simulation, tmp_path: Path) -> Health:
+    def evaluate(kind: str, name: str) -> tuple[str, str]:
+        manifest = world.store.get(kind, name)
+        assert manifest is not None
+        return argo_cd_health(manifest, tmp_path), flux_health(manifest)
 
     return evaluate
 
 
 def test_cluster(world: Simulation, health: Health) -> None:
     world.user.create_cluster("a", members=3)
-    assert health(CLUSTER, "a") == "Progressing"
+    assert health(CLUSTER, "a") == ("Progressing", "Unknown"), "there is no status yet"
     world.step()
-    assert health(CLUSTER, "a") == "Progressing"
+    assert health(CLUSTER, "a") == PROGRESSING
     world.settle()
-    assert health(CLUSTER, "a") == "Healthy"
+    assert health(CLUSTER, "a") == HEALTHY
     world.user.edit(CLUSTER, "a", members=5)
-    assert health(CLUSTER, "a") == "Progressing", "the status is from an earlier generation"
+    assert health(CLUSTER, "a") == PROGRESSING, "the status is from an earlier generation"
     world.run_until(lambda: world.phase(CLUSTER, "a") == "Scaling")
-    assert health(CLUSTER, "a") == "Progressing"
+    assert health(CLUSTER, "a") == PROGRESSING
     world.user.edit(CLUSTER, "a", members=3)
     world.settle()
     world.faults.hang_members(["a-1"])
     world.run_until(lambda: world.phase(CLUSTER, "a") == "Degraded")
-    assert health(CLUSTER, "a") == "Degraded"
+    assert health(CLUSTER, "a") == DEGRADED
 
 
 @pytest.mark.parametrize("fields", [{"paused": True}, {"hibernation": "Enabled"}], ids=str)
@@ -68,27 +91,27 @@ def test_stopped_cluster(world: Simulation, health: Health, fields: dict[str, ob
     start_cluster(world)
     world.user.edit(CLUSTER, "a", **fields)
     world.settle()
-    assert health(CLUSTER, "a") == "Suspended"
+    assert health(CLUSTER, "a") == ("Suspended", "Current")
 
 
 def test_backup(world: Simulation, health: Health) -> None:
     start_cluster(world)
     world.user.back_up("a-manual")
     world.run_until(lambda: world.phase(BACKUP, "a-manual") == "Running")
-    assert health(BACKUP, "a-manual") == "Progressing"
+    assert health(BACKUP, "a-manual") == PROGRESSING
     world.settle()
-    assert health(BACKUP, "a-manual") == "Healthy"
+    assert health(BACKUP, "a-manual") == HEALTHY
 
     world.user.delete(BACKUP, "a-manual")
     world.user.apply_again(BACKUP, "a-manual")
     world.settle()
     assert not world.is_ready(BACKUP, "a-manual")
-    assert health(BACKUP, "a-manual") == "Healthy"
+    assert health(BACKUP, "a-manual") == HEALTHY
 
     world.bucket.set_state("read-only")
     world.user.back_up("a-refused")
     world.run_until(lambda: world.phase(BACKUP, "a-refused") == "Failed")
-    assert health(BACKUP, "a-refused") == "Degraded"
+    assert health(BACKUP, "a-refused") == FAILED
 
 
 def test_schedule(world: Simulation, health: Health) -> None:
@@ -96,10 +119,14 @@ def test_schedule(world: Simulation, health: Health) -> None:
     world.user.fill("a", 200)
     world.user.schedule("a", keep_last=1)
     world.wait_for_scheduled_backups(2)
-    assert health(SCHEDULE, "a-auto") == "Healthy"
+    assert health(SCHEDULE, "a-auto") == HEALTHY
+    world.user.edit(SCHEDULE, "a-auto", suspend=True)
+    world.settle()
+    assert health(SCHEDULE, "a-auto") == ("Suspended", "Current")
+    world.user.edit(SCHEDULE, "a-auto", suspend=False)
     world.user.delete_all_keys("a")
     world.wait_for_scheduled_backups(1)
-    assert health(SCHEDULE, "a-auto") == "Degraded"
+    assert health(SCHEDULE, "a-auto") == DEGRADED
 
 
 def test_restore(world: Simulation, health: Health) -> None:
@@ -109,20 +136,20 @@ def test_restore(world: Simulation, health: Health) -> None:
     source = {"backupRef": {"name": "a-old"}}
     world.user.restore("a-restore", source)
     world.run(2)
-    assert health(RESTORE, "a-restore") == "Progressing"
+    assert health(RESTORE, "a-restore") == PROGRESSING
     world.settle()
-    assert health(RESTORE, "a-restore") == "Healthy"
+    assert health(RESTORE, "a-restore") == HEALTHY
 
     world.user.delete(RESTORE, "a-restore")
     world.settle()
     world.user.apply_again(RESTORE, "a-restore")
     world.run_until(lambda: world.phase(RESTORE, "a-restore") == "Skipped")
-    assert health(RESTORE, "a-restore") == "Healthy"
+    assert health(RESTORE, "a-restore") == HEALTHY
 
     world.bucket.set_state("read-only")
     world.user.restore("a-refused", source)
     world.run_until(lambda: "Cannot take the safety snapshot" in world.status(RESTORE, "a-refused").get("message", ""))
-    assert health(RESTORE, "a-refused") == "Degraded"
+    assert health(RESTORE, "a-refused") == DEGRADED
 
 
 def test_binding(world: Simulation, health: Health) -> None:
@@ -132,10 +159,10 @@ def test_binding(world: Simulation, health: Health) -> None:
         world.user.sync_api_server(tenant)
         world.user.bind(tenant, "a")
     world.run_until(lambda: world.phase(BINDING, "red") == "RollingOut")
-    assert health(BINDING, "red") == "Progressing"
+    assert health(BINDING, "red") == PROGRESSING
     world.run_until(lambda: world.is_ready(BINDING, "red"))
-    assert health(BINDING, "red") == "Healthy"
-    assert health(BINDING, "blue") == "Degraded"
+    assert health(BINDING, "red") == HEALTHY
+    assert health(BINDING, "blue") == DEGRADED
 
 
 def test_migration(world: Simulation, health: Health) -> None:
@@ -145,11 +172,11 @@ def test_migration(world: Simulation, health: Health) -> None:
     world.source.is_reachable = False
     world.user.create_migration()
     world.run_until(lambda: world.phase(kind, MIGRATION) == "Blocked")
-    assert health(kind, MIGRATION) == "Degraded"
+    assert health(kind, MIGRATION) == DEGRADED
     world.source.is_reachable = True
     world.run_until(lambda: world.phase(kind, MIGRATION) == "ReadyForCutover")
     world.user.edit(kind, MIGRATION, cutover=True)
     world.run_until(lambda: world.source.fences)
-    assert health(kind, MIGRATION) == "Progressing"
+    assert health(kind, MIGRATION) == PROGRESSING
     world.run_until(lambda: world.phase(kind, MIGRATION) == "Completed")
-    assert health(kind, MIGRATION) == "Healthy"
+    assert health(kind, MIGRATION) == HEALTHY
