@@ -143,6 +143,11 @@ def test_in_memory_data_loss_is_reported_until_cluster_is_recreated(world: World
         world.reconcile()
         world.tick()
     assert world.has_condition_reason("DataLost")
+    world.operator.restart()
+    for _ in range(30):
+        world.reconcile()
+        world.tick()
+    assert world.has_condition_reason("DataLost")
     assert world.cluster_id == before
     assert not world.kubernetes.service_backends("a")
     world.delete("EtcdCluster", "a")

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.core.kube.names import RESTART
 from model.scenarios.builders import MEMORY, inject_fault_at, request_larger_volumes, spec, steady_cluster
 from model.scenarios.cluster.test_downgrade import request_downgrade, run_until_downgraded
 from model.scenarios.cluster.test_lifecycle import count_directories
@@ -98,6 +99,18 @@ def expire_old_data(world: World) -> None:
     world.apply(spec(healing={"oldDataRetention": "0s"}))
 
 
+def lose_pod_without_stateful_set(world: World) -> None:
+    """Delete a pod while an expansion recreates the StatefulSet."""
+    request_larger_volumes(world, expandable=True)
+    for _ in range(20):
+        world.reconcile({1: "crash after"})
+        world.tick()
+        if world.store.get("StatefulSet", "a") is None:
+            world.delete("Pod", "a-1")
+            return
+    raise AssertionError("the StatefulSet was not deleted")
+
+
 SCENARIOS = {
     "up": Scenario(lambda world: world.apply(spec(5))),
     "down": Scenario(lambda world: world.apply(spec(3, storage={"deletionPolicy": "Delete"})), spec={"members": 5}),
@@ -109,8 +122,12 @@ SCENARIOS = {
     "full, and emptied": Scenario(exceed_quota_and_compact),
     "fragmented": Scenario(fragment_near_quota, min_writes=8),
     "restart": Scenario(lambda world: world.apply(spec(3, options={"snapshotCount": 5}))),
+    "restart request": Scenario(
+        lambda world: world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTART: "1"}}})
+    ),
     "scale and restart": Scenario(lambda world: world.apply(spec(1, options={"snapshotCount": 5}))),
     "larger": Scenario(lambda world: request_larger_volumes(world, expandable=True)),
+    "larger, and a pod goes": Scenario(lose_pod_without_stateful_set, min_writes=1),
     "larger by replacement": Scenario(lambda world: request_larger_volumes(world, expandable=False)),
     "3.5 to 3.6": Scenario(upgrade("3.6.16"), spec={"version": "3.5.35"}),
     "3.5 to 3.7": Scenario(upgrade_twice, spec={"version": "3.5.35"}),
