@@ -9,18 +9,18 @@ import threading
 import time
 from dataclasses import dataclass, field
 from typing import Self
+from uuid import uuid4
 
 from devtools import kube
 from devtools.endpoints import Endpoints
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 
 WRITE_TIMEOUT_SECONDS = 1.0
 #: A longer gap between acknowledged writes triggers a sample of the machine's load.
 LONG_GAP_SECONDS = 1.0
-#: The number of keys that are read back concurrently.
-READ_BATCH_KEYS = 100
 
 
 @dataclass(kw_only=True, slots=True)
@@ -45,6 +45,8 @@ class Writers:
     longest_gaps: dict[str, float] = field(default_factory=dict)
     #: The highest timeout factor that was sampled after a long gap.
     timeout_factor: float = 1.0
+    #: Each load has its own keys. Otherwise, those of an earlier load could hide lost writes.
+    _prefix: str = field(default_factory=lambda: f"writers/{uuid4().hex[:8]}")
     _last_ack: float = 0.0
     _last_ack_by_pod: dict[str, float] = field(default_factory=dict)
     _endpoints: Endpoints = field(init=False)
@@ -78,12 +80,9 @@ class Writers:
 
         async def find_missing() -> set[str]:
             async with EtcdClient(idle=60) as client:
-                keys, present = sorted(self.acknowledged), set[str]()
-                for start in range(0, len(keys), READ_BATCH_KEYS):
-                    batch = keys[start : start + READ_BATCH_KEYS]
-                    values = await asyncio.gather(*(client.get(endpoint, key.encode()) for key in batch))
-                    present |= {key for key, value in zip(batch, values, strict=True) if value is not None}
-                return set(keys) - present
+                start, end = f"{self._prefix}/".encode(), f"{self._prefix}0".encode()
+                pages = read_pages(client, endpoint, start, end, revision=0, keys_only=True)
+                return self.acknowledged - {pair.key.decode() async for page in pages for pair in page.pairs}
 
         return asyncio.run(find_missing())
 
@@ -99,7 +98,7 @@ class Writers:
         self._record_gap(time.monotonic())
 
     async def _put(self, client: EtcdClient, member: str, endpoint: Endpoint, number: int) -> None:
-        key = f"writers/{number:06}/{member}"
+        key = f"{self._prefix}/{number:06}/{member}"
         try:
             await client.put(endpoint, key.encode(), b"x", timeout=WRITE_TIMEOUT_SECONDS)
         except EtcdError as error:

@@ -3,7 +3,7 @@
 `E2E_CLUSTER` selects a local cluster other than `test`. The cluster is started if needed. Each parallel worker has
 its own cluster. `hack/test e2e` removes the clusters; the fixtures keep them so that rerunning a test is fast.
 
-Mark new tests `slow`. The default tier is limited to a few scenarios that share their etcd clusters.
+Mark new tests `slow`. Use the `shared` cluster, unless the test creates a cluster in a special way or destroys it.
 """
 
 import os
@@ -22,6 +22,7 @@ from e2e.framework.cluster import Etcd, fresh_namespace
 from e2e.framework.diagnostics import OperatorLogs
 from e2e.framework.exclusive import hold_run_lock
 from e2e.framework.hosted import HostedApiServer
+from e2e.framework.shared_cluster import SharedCluster
 from e2e.framework.volumes import VolumeProvisioner
 from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
@@ -32,9 +33,9 @@ from localcluster.progress import Progress
 LONGEST_FILES = (
     "test_lifecycle.py",
     "test_storm.py",
-    "test_healing.py",
-    "test_restart.py",
+    "test_certificates.py",
     "test_binding.py",
+    "test_healing.py",
     "test_membership.py",
 )
 
@@ -57,7 +58,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add the cluster state and the operator logs to the report of a failed test."""
+    """Add the cluster state and the operator logs to the report of a failed test. Do not share its cluster further."""
     report = yield
     fixtures = getattr(item, "funcargs", {})
     namespaces = {value.namespace for value in fixtures.values() if isinstance(value, Etcd | HostedApiServer)}
@@ -69,6 +70,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         for name, value in fixtures.items():
             if isinstance(value, Migration | Guest):
                 report.sections.append((f"What happened to the {name}", value.report()))
+        if "shared_cluster" in fixtures:
+            fixtures["shared_cluster"].mark_failed()
     return report
 
 
@@ -150,6 +153,25 @@ def namespace(bare_cluster: kube.Cluster, operator_logs: OperatorLogs) -> Iterat
 def etcd(cluster: kube.Cluster, namespace: str) -> Etcd:
     """An EtcdCluster named `a`, not yet applied."""
     return Etcd(cluster=cluster, namespace=namespace, name="a")
+
+
+@pytest.fixture(scope="module")
+def shared_spec() -> kube.Manifest:
+    """The spec of the `shared` cluster, in addition to the defaults of `Etcd.apply`. A file can override it."""
+    return {}
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(installed: kube.Cluster, shared_spec: kube.Manifest) -> Iterator[SharedCluster]:
+    holder = SharedCluster(installed, shared_spec)
+    yield holder
+    holder.delete()
+
+
+@pytest.fixture
+def shared(cluster: kube.Cluster, shared_cluster: SharedCluster) -> Etcd:
+    """The EtcdCluster that the tests of this file share. See `e2e.framework.shared_cluster`."""
+    return shared_cluster.acquire()
 
 
 @pytest.fixture(scope="module")

@@ -9,8 +9,14 @@ from aetcd import rpc
 
 from devtools.s3_server import S3Server
 from e2e.access.test_binding import PROXY
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, wait_backup_state
-from e2e.data.test_restore import send_request, store_of, wait_restore
+from e2e.framework.backups import (
+    apply_backup,
+    apply_s3_secrets,
+    send_request,
+    store_of,
+    wait_backup_state,
+    wait_restore,
+)
 from e2e.framework.cluster import Etcd, Manifest, is_ready_pod
 from e2e.framework.hosted import LABELS, NAME, Binding, HostedApiServer
 from etcd_operator.clients.etcd.client import EtcdClient, open_channel

@@ -3,8 +3,14 @@
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, wait_backup_state
-from e2e.data.test_restore import restore, store_of, wait_restore_state
+from e2e.framework.backups import (
+    apply_backup,
+    apply_s3_secrets,
+    restore,
+    store_of,
+    wait_backup_state,
+    wait_restore_state,
+)
 from e2e.framework.cluster import Etcd
 
 

@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from e2e.faults.test_recovery import suspend_operator
-from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace
+from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, suspend_operator
 from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer, all_use_servers
 from e2e.framework.hosted_workload import run_workload
 
@@ -161,45 +160,62 @@ def annotate(etcd: Etcd, what: str) -> None:
     etcd.cluster.kubectl("-n", etcd.namespace, *words)
 
 
-@pytest.mark.slow
-@pytest.mark.alone
-def test_members_mode_tolerates_member_failures_and_ca_rotation(hosted: HostedApiServer) -> None:
-    etcd, binding = etcd_of(hosted), binding_of(hosted)
-    binding.apply(endpoints="Members")
-    wait_running(hosted, members(hosted, 3))
-    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
+def check_switch(hosted: HostedApiServer, before: str, after: str) -> None:
+    """Change the binding's spec.endpoints under load."""
+    ensure_endpoints(hosted, before)
     with run_workload(hosted) as workload:
-        kill_and_restart(etcd)
-        lose_a_member(etcd)
-    workload.check()
-    workload.check_gap()
-    workload.elections.check_leaders_unchanged()
-    with run_workload(hosted) as workload:
-        rotate(hosted)
+        ensure_endpoints(hosted, after)
     workload.check()
     workload.elections.check_leaders_unchanged()
-    binding.apply()
-    wait_running(hosted, proxy_url(hosted))
-    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
+
+
+def ensure_endpoints(hosted: HostedApiServer, endpoints: str) -> None:
+    binding_of(hosted).apply(endpoints=endpoints)
+    wait_running(hosted, members(hosted, 3) if endpoints == "Members" else proxy_url(hosted))
+    binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
+
+
+@pytest.fixture(scope="class")
+def proxy_mode_afterward(hosted: HostedApiServer) -> Iterator[None]:
+    yield
+    ensure_endpoints(hosted, "Proxy")
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_members_mode_follows_scaling(hosted: HostedApiServer) -> None:
-    etcd, binding = etcd_of(hosted), binding_of(hosted)
-    with run_workload(hosted) as workload:
-        binding.apply(endpoints="Members")
-        wait_running(hosted, members(hosted, 3))
-        etcd.apply(members=5, proxy=PROXY, tls=TLS)
-        wait_running(hosted, members(hosted, 5))
-        etcd.apply(members=3, proxy=PROXY, tls=TLS)
-        wait_running(hosted, members(hosted, 3))
-        binding.apply()
-        wait_running(hosted, proxy_url(hosted))
-        binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
-    workload.check()
-    workload.elections.check_leaders_unchanged()
-    assert "kept" in hosted.names()
+@pytest.mark.usefixtures("proxy_mode_afterward")
+class TestMembersMode:
+    def test_switch_from_the_proxy_loses_no_writes(self, hosted: HostedApiServer) -> None:
+        check_switch(hosted, "Proxy", "Members")
+
+    def test_member_failures_are_tolerated(self, hosted: HostedApiServer) -> None:
+        ensure_endpoints(hosted, "Members")
+        with run_workload(hosted) as workload:
+            kill_and_restart(etcd_of(hosted))
+            lose_a_member(etcd_of(hosted))
+        workload.check()
+        workload.check_gap()
+        workload.elections.check_leaders_unchanged()
+
+    def test_rotated_ca_reaches_all_api_servers(self, hosted: HostedApiServer) -> None:
+        ensure_endpoints(hosted, "Members")
+        with run_workload(hosted) as workload:
+            rotate(hosted)
+        workload.check()
+        workload.elections.check_leaders_unchanged()
+
+    def test_api_servers_follow_scaling(self, hosted: HostedApiServer) -> None:
+        ensure_endpoints(hosted, "Members")
+        with run_workload(hosted) as workload:
+            for count in (5, 3):
+                etcd_of(hosted).apply(members=count, proxy=PROXY, tls=TLS)
+                wait_running(hosted, members(hosted, count))
+        workload.check()
+        workload.elections.check_leaders_unchanged()
+        assert "kept" in hosted.names()
+
+    def test_switch_to_the_proxy_loses_no_writes(self, hosted: HostedApiServer) -> None:
+        check_switch(hosted, "Members", "Proxy")
 
 
 @pytest.mark.slow
@@ -312,36 +328,6 @@ def test_unusable_binding_reports_reason(
     binding.apply(**spec)
     binding.wait_reason(reason, words)
     hosted.cluster.delete("apiserverbindings", hosted.namespace, "refused")
-
-
-@pytest.mark.parametrize(
-    ("spec", "words"),
-    [
-        ({"target": {}}, "exactly one of deployment, statefulSet, kubeadm or manual"),
-        (
-            {"target": {"kubeadm": {"kubeconfigRef": {"name": "x"}, "readyTimeout": "5s"}}},
-            "a duration between 30s and 1h",
-        ),
-        (
-            {"target": {"manual": {}, "deployment": {"name": "x"}}},
-            "exactly one of deployment, statefulSet, kubeadm or manual",
-        ),
-        ({"prefix": "registry"}, "spec.prefix"),
-        ({"prefix": "/x/../registry"}, "spec.prefix"),
-        ({"endpoints": "All"}, "spec.endpoints"),
-    ],
-)
-def test_invalid_spec_is_rejected_by_api_server(hosted: HostedApiServer, spec: dict[str, Any], words: str) -> None:
-    manifest = json.dumps(binding_of(hosted, "mistaken").manifest(**spec))
-    refused = hosted.cluster.try_kubectl("apply", "-f", "-", stdin=manifest)
-    assert refused.returncode
-    assert words in refused.stderr
-
-
-@pytest.mark.parametrize("spec", [{"prefix": "/b"}, {"clusterRef": {"name": "b"}}, {"target": {"manual": {}}}])
-def test_prefix_cluster_and_target_are_immutable(hosted: HostedApiServer, spec: dict[str, Any]) -> None:
-    refused = hosted.cluster.try_kubectl("apply", "-f", "-", stdin=json.dumps(binding_of(hosted).manifest(**spec)))
-    assert "delete this ApiServerBinding and create another" in refused.stderr
 
 
 def test_manual_binding_reports_arguments(hosted: HostedApiServer) -> None:

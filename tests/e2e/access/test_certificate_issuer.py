@@ -7,13 +7,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from e2e.access.test_tls import PEER, rotate
-from e2e.cluster.test_restart import Restarts, uids
-from e2e.data.test_backup import apply_backup, wait_backup_state
-from e2e.data.test_restore import restore, wait_restore_state
+from e2e.framework.backups import apply_backup, restore, wait_backup_state, wait_restore_state
 from e2e.framework.cert_manager import CertManager, temporary_cert_manager
 from e2e.framework.cluster import Etcd, identity
 from e2e.framework.hosted import Binding, HostedApiServer
+from e2e.framework.rollouts import Restarts, uids
+from e2e.framework.rotation import PEER, rotate
 from e2e.framework.writers import run_writers
 from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.core.etcd.model import TLSIdentity

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from e2e.cluster.test_restart import RESTART
 from e2e.framework.cluster import Etcd
+from e2e.framework.rollouts import RESTART
 from e2e.framework.writers import run_writers
 from etcd_operator.core.pki.inspection import inspect
 from localcluster.cluster import Cluster as LocalCluster
@@ -14,7 +14,7 @@ from localcluster.host.addresses import DNS_SERVICE
 from localcluster.host.network import NETNS_FOLDER
 from support.clients.patroni_leader import hold_leader_key
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.platform
 
 
 def cluster_network_prefix(local: LocalCluster, folder: Path) -> list[str]:

@@ -16,8 +16,14 @@ import yaml
 from devtools.kube import is_ready_pod
 from devtools.project import ROOT
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
-from e2e.data.test_restore import restore, wait_restore_state
+from e2e.framework.backups import (
+    apply_backup,
+    apply_s3_secrets,
+    restore,
+    s3_store,
+    wait_backup_state,
+    wait_restore_state,
+)
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, kill_operator
 from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster

@@ -2,13 +2,10 @@
 
 import asyncio
 import base64
-import csv
-import io
 import re
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import cycle
 from pathlib import Path
@@ -19,75 +16,39 @@ import requests
 
 from devtools.endpoints import Endpoints
 from devtools.writers import WRITE_TIMEOUT_SECONDS
-from e2e.framework.cluster import Cluster, Etcd, Manifest, Snapshot, fresh_namespace, is_ready_pod
+from e2e.framework.cluster import Etcd, Manifest
 from e2e.framework.faults import FaultContext, block_peer_traffic
+from e2e.framework.proxies import (
+    PROXIES,
+    PROXY,
+    containers,
+    proxies,
+    sessions,
+    wait_members,
+    wait_proxies,
+    wait_service_selects,
+    wait_serving,
+)
 from e2e.framework.watches import Watches
 from e2e.framework.writers import run_writers
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import bracket_ipv6
 from localcluster.cluster import Cluster as LocalCluster
 
-#: The proxy is enabled by default.
-PROXY = {"resources": {"requests": {"cpu": "10m", "memory": "32Mi"}}}
 #: Number of idle watches, each with its own connection, and their timeout.
 WATCHES, WATCH_TIMEOUT = 1000, aiohttp.ClientTimeout(total=300)
-PROXIES = "app.kubernetes.io/name=etcd-proxy"
 
 
 @pytest.fixture(scope="module")
-def front(installed: Cluster) -> Iterator[Etcd]:
-    """An EtcdCluster with two proxies and one key. Tests restore this state."""
-    with fresh_namespace(installed) as namespace:
-        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
-        etcd.create(proxy=PROXY)
-        wait_service_selects(etcd, "etcd-proxy")
-        wait_proxies(etcd, ready=2)
-        wait_members(etcd, 3)
-        etcd.put("kept", "yes")
-        yield etcd
+def shared_spec() -> Manifest:
+    return {"proxy": PROXY}
 
 
-def proxies(etcd: Etcd) -> dict[str, Manifest]:
-    """The proxies' pods by name."""
-    return {pod["metadata"]["name"]: pod for pod in etcd.cluster.list("pods", etcd.namespace, labels=PROXIES)}
-
-
-def wait_proxies(etcd: Etcd, *, ready: int) -> None:
-    def are_ready(observed: Snapshot) -> bool:
-        return len(observed) == ready and all(map(is_ready_pod, observed.values()))
-
-    etcd.cluster.wait_for(are_ready, "pods", etcd.namespace, labels=PROXIES, what=f"{ready} proxies ready", timeout=90)
-
-
-def wait_service_selects(etcd: Etcd, application: str) -> None:
-    """Wait until the client Service selects the pods of this application."""
-    etcd.cluster.wait_for_one(
-        lambda observed: bool(observed["spec"]["selector"]["app.kubernetes.io/name"] == application),
-        "services",
-        etcd.namespace,
-        etcd.name,
-        what=f"the Service selects {application}",
-        timeout=60,
-    )
-
-
-def statistics(etcd: Etcd, pod: Manifest, backend: str = "members") -> dict[str, dict[str, str]]:
-    """Return the member server rows from a proxy's password-protected statistics page."""
-    access = etcd.secret("proxy")
-    page = f"http://{bracket_ipv6(pod['status']['podIP'])}:9000/haproxy_stats"
-    credentials = (access["username"].decode(), access["password"].decode())
-    assert requests.get(page, timeout=5).status_code == 401
-    assert "member1" in requests.get(page, auth=credentials, timeout=5).text
-    text = requests.get(f"{page};csv", auth=credentials, timeout=5).text.removeprefix("# ")
-    rows = csv.DictReader(io.StringIO(text))
-    return {row["svname"]: row for row in rows if row["pxname"] == backend and row["svname"].startswith("member")}
-
-
-def sessions(etcd: Etcd, backend: str = "members") -> list[int]:
-    """Return the total connection count of each healthy member, grouped by proxy."""
-    tables = [statistics(etcd, pod, backend) for pod in proxies(etcd).values()]
-    return [int(row["stot"]) for item in tables for row in item.values() if row["status"].startswith("UP")]
+@pytest.fixture
+def front(shared: Etcd) -> Etcd:
+    """The shared cluster, with two proxies in front of its three members."""
+    wait_serving(shared)
+    return shared
 
 
 def test_connections_are_balanced_across_members(front: Etcd) -> None:
@@ -135,23 +96,6 @@ def scale_up_and_down(etcd: Etcd) -> None:
         wait_members(etcd, count)
 
 
-def containers(etcd: Etcd) -> dict[str, str]:
-    """Return the container ID of each proxy pod."""
-    return {name: pod["status"]["containerStatuses"][0]["containerID"] for name, pod in proxies(etcd).items()}
-
-
-def wait_members(etcd: Etcd, count: int) -> None:
-    """Poll until every proxy has `count` healthy members. HAProxy has no watch API."""
-    deadline = time.monotonic() + 60
-    while (now := [count_healthy_members(etcd, pod) for pod in proxies(etcd).values()]) != [count] * 2:
-        assert time.monotonic() < deadline, f"members behind the proxies: {now}"
-        time.sleep(0.5)
-
-
-def count_healthy_members(etcd: Etcd, pod: Manifest) -> int:
-    return sum(row["status"].startswith("UP") for row in statistics(etcd, pod).values())
-
-
 def test_partitioned_member_gets_no_connections(front: Etcd, local: LocalCluster) -> None:
     """The member runs and clients can reach it, but it has no quorum."""
     pod = front.pods()["a-2"]
@@ -172,7 +116,7 @@ def test_rolling_restart_causes_few_client_errors(front: Etcd) -> None:
         restarted = threading.Event()
         arrivals = executor.submit(lambda: asyncio.run(read_over_new_connections(front, restarted)))
         try:
-            front.apply(members=3, proxy=PROXY, options={"snapshotCount": 5000})
+            front.patch({"spec": {"options": {"snapshotCount": 5000}}})
             front.wait_reconciled()
         finally:
             restarted.set()
@@ -183,8 +127,6 @@ def test_rolling_restart_causes_few_client_errors(front: Etcd) -> None:
         assert outcomes.total() < served / 20, (served, outcomes)
     writers.check_each()
     assert {proxy: count_drains(front, proxy) - before[proxy] for proxy in before} == dict.fromkeys(before, 3)
-    front.apply(members=3, proxy=PROXY)
-    front.wait_reconciled()
 
 
 def count_drains(etcd: Etcd, proxy: str) -> int:

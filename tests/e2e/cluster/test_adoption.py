@@ -6,6 +6,7 @@ import pytest
 
 from devtools import environment
 from e2e.framework.cluster import Etcd, condition_of
+from e2e.framework.members import resize
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -21,68 +22,88 @@ def delete_all(etcd: Etcd) -> None:
         etcd.cluster.wait_until_gone(plural, etcd.namespace, labels=etcd.labels)
 
 
-def test_recreated_cluster_adopts_retained_volumes(etcd: Etcd) -> None:
-    before = etcd.create()["status"]["clusterID"]
-    etcd.put("kept", "yes")
-    ids = etcd.member_ids()
-    claims = {name: claim["metadata"]["uid"] for name, claim in etcd.claims().items()}
-    delete_all(etcd)
-    assert {name: claim["metadata"]["uid"] for name, claim in etcd.claims().items()} == claims
-    etcd.apply(members=5)
-    etcd.wait_status(
-        lambda current: [member.get("healthy") for member in current.get("members", [])] == [True] * 3,
-        what="the three recorded members before the scale-up",
-        timeout=90,
-    )
-    assert etcd.wait_reconciled()["status"]["clusterID"] == before
-    assert etcd.voters() == {f"a-{number}" for number in range(5)}
-    assert etcd.read("kept") == "yes"
-    now = etcd.member_ids()
-    assert {name: now[name] for name in ids} == ids
-    current_claims = etcd.claims()
-    assert {name: current_claims[name]["metadata"]["uid"] for name in claims} == claims
+def annotate_cluster_id(etcd: Etcd, claim: str, cluster_id: str) -> None:
+    """Set the cluster ID annotation on a claim."""
+    patch = json.dumps({"metadata": {"annotations": {"externaletcd.io/cluster-id": cluster_id}}})
+    etcd.cluster.kubectl("-n", etcd.namespace, "patch", "pvc", claim, "--type=merge", "-p", patch)
 
 
-def test_all_members_are_adopted_before_scale_down(etcd: Etcd) -> None:
-    before = etcd.create()["status"]["clusterID"]
-    etcd.put("kept", "yes")
-    first = etcd.member_ids()["a-0"]
-    delete_all(etcd)
-    etcd.apply(members=1)
-    assert etcd.wait_reconciled()["status"]["clusterID"] == before
-    assert etcd.member_ids() == {"a-0": first}
-    assert etcd.read("kept") == "yes"
-    assert set(etcd.claims()) == {"data-a-0", "data-a-1", "data-a-2"}
+def test_volume_of_another_cluster_blocks_adoption(shared: Etcd) -> None:
+    resize(shared, 3)
+    before = shared.status()["clusterID"]
+    delete_all(shared)
+    annotate_cluster_id(shared, "data-a-1", "badc0ffee0ddf00d")
+    shared.apply()
+    shared.wait_condition("ConflictingRecords", "data-a-1 has cluster ID badc0ffee0ddf00d", before)
+    assert condition_of(shared.get(), "Available")["status"] != "True"
+    assert shared.cluster.get("secrets", shared.namespace, "a-client") is None
+    assert shared.pods() == {}
+    annotate_cluster_id(shared, "data-a-1", before)
+    assert shared.wait_available()["status"]["clusterID"] == before
 
 
-def test_cluster_can_be_recreated_before_cleanup_finishes(etcd: Etcd) -> None:
-    before = etcd.create(members=1)["status"]["clusterID"]
-    etcd.put("kept", "yes")
-    old = etcd.get()["metadata"]["uid"]
-    etcd.delete(wait=False)
-    etcd.apply(members=1)
-    etcd.wait(lambda observed: observed["metadata"]["uid"] != old and environment.is_available(observed), timeout=90)
-    assert etcd.status()["clusterID"] == before
+def test_all_members_are_adopted_before_scale_down(shared: Etcd) -> None:
+    resize(shared, 3)
+    before = shared.status()["clusterID"]
+    first = shared.member_ids()["a-0"]
+    delete_all(shared)
+    shared.apply(members=1)
+    assert shared.wait_reconciled()["status"]["clusterID"] == before
+    assert shared.member_ids() == {"a-0": first}
+    assert shared.read("kept") == "yes"
+    assert set(shared.claims()) == {"data-a-0", "data-a-1", "data-a-2"}
+
+
+def test_cluster_can_be_recreated_before_cleanup_finishes(shared: Etcd) -> None:
+    resize(shared, 1)
+    before = shared.status()["clusterID"]
+    old = shared.get()["metadata"]["uid"]
+    shared.delete(wait=False)
+    shared.apply(members=1)
+    shared.wait(lambda observed: observed["metadata"]["uid"] != old and environment.is_available(observed), timeout=90)
+    assert shared.status()["clusterID"] == before
     # The existing etcdctl pod trusts the deleted cluster's CA.
-    etcd.delete_client_pod()
-    assert etcd.read("kept") == "yes"
+    shared.delete_client_pod()
+    assert shared.read("kept") == "yes"
 
 
-def test_retained_volumes_determine_initial_size(etcd: Etcd) -> None:
-    before = etcd.create(members=1)["status"]["clusterID"]
-    etcd.put("kept", "yes")
-    first = etcd.member_ids()["a-0"]
-    delete_all(etcd)
-    etcd.apply(members=3)
-    etcd.wait_status(
+def test_retained_volumes_determine_initial_size(shared: Etcd) -> None:
+    resize(shared, 1)
+    before = shared.status()["clusterID"]
+    first = shared.member_ids()["a-0"]
+    delete_all(shared)
+    shared.apply(members=3)
+    shared.wait_status(
         lambda current: current.get("quorum") == "1/1" and current.get("clusterID") == before,
         what="1/1 members ready again",
         timeout=90,
     )
-    assert etcd.wait_reconciled()["status"]["clusterID"] == before
-    assert etcd.voters() == {"a-0", "a-1", "a-2"}
-    assert etcd.member_ids()["a-0"] == first
-    assert etcd.read("kept") == "yes"
+    assert shared.wait_reconciled()["status"]["clusterID"] == before
+    assert shared.voters() == {"a-0", "a-1", "a-2"}
+    assert shared.member_ids()["a-0"] == first
+    assert shared.read("kept") == "yes"
+
+
+def test_recreated_cluster_adopts_retained_volumes(shared: Etcd) -> None:
+    resize(shared, 3)
+    before = shared.status()["clusterID"]
+    ids = shared.member_ids()
+    claims = {name: claim["metadata"]["uid"] for name, claim in shared.claims().items()}
+    delete_all(shared)
+    assert {name: claim["metadata"]["uid"] for name, claim in shared.claims().items()} == claims
+    shared.apply(members=5)
+    shared.wait_status(
+        lambda current: [member.get("healthy") for member in current.get("members", [])] == [True] * 3,
+        what="the three recorded members before the scale-up",
+        timeout=90,
+    )
+    assert shared.wait_reconciled()["status"]["clusterID"] == before
+    assert shared.voters() == {f"a-{number}" for number in range(5)}
+    assert shared.read("kept") == "yes"
+    now = shared.member_ids()
+    assert {name: now[name] for name in ids} == ids
+    current_claims = shared.claims()
+    assert {name: current_claims[name]["metadata"]["uid"] for name in claims} == claims
 
 
 def test_latest_deletion_policy_applies_to_volumes(etcd: Etcd) -> None:
@@ -112,25 +133,6 @@ def test_data_on_unannotated_volumes_is_not_served(etcd: Etcd) -> None:
     etcd.wait_available()
     assert etcd.status()["clusterID"] != before
     assert etcd.read("foreign") == ""
-
-
-def test_volume_of_another_cluster_blocks_adoption(etcd: Etcd) -> None:
-    before = etcd.create()["status"]["clusterID"]
-    delete_all(etcd)
-    annotate_cluster_id(etcd, "data-a-1", "badc0ffee0ddf00d")
-    etcd.apply()
-    etcd.wait_condition("ConflictingRecords", "data-a-1 has cluster ID badc0ffee0ddf00d", before)
-    assert condition_of(etcd.get(), "Available")["status"] != "True"
-    assert etcd.cluster.get("secrets", etcd.namespace, "a-client") is None
-    assert etcd.pods() == {}
-    annotate_cluster_id(etcd, "data-a-1", before)
-    assert etcd.wait_available()["status"]["clusterID"] == before
-
-
-def annotate_cluster_id(etcd: Etcd, claim: str, cluster_id: str) -> None:
-    """Set the cluster ID annotation on a claim."""
-    patch = json.dumps({"metadata": {"annotations": {"externaletcd.io/cluster-id": cluster_id}}})
-    etcd.cluster.kubectl("-n", etcd.namespace, "patch", "pvc", claim, "--type=merge", "-p", patch)
 
 
 def pinned_pod_template(local: LocalCluster) -> dict[str, object]:

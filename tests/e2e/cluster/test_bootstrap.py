@@ -1,15 +1,20 @@
 """A bootstrap that is interrupted at any stage ends in a healthy cluster. A recorded cluster ID never changes.
 
-Each stage has its own cluster in a shared namespace. Killing the operator for one cluster therefore also
-interrupts the others at random points.
+Each stage has its own cluster in a shared namespace. The simulator covers operator crashes during a bootstrap.
 """
 
 from collections.abc import Callable
 
 import pytest
 
-from devtools import environment, feed
-from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, SMALL_RESOURCES, Cluster, Etcd, Manifest, kill_operator
+from devtools import feed
+from e2e.framework.cluster import (
+    SMALL_RESOURCES,
+    Cluster,
+    Etcd,
+    Manifest,
+    suspend_operator,
+)
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -34,7 +39,6 @@ BOOTSTRAP_STAGES: dict[str, Callable[[feed.ResourceSnapshots], bool]] = {
     "first-pod-runs": lambda seen: any(is_running(pod) for pod in seen.get("pods", {}).values()),
     "all-pods-run": lambda seen: sum(is_running(pod) for pod in seen.get("pods", {}).values()) == 3,
     "recorded": lambda seen: bool(recorded_cluster_id(seen)),
-    "published": lambda seen: any(name.endswith("-client") for name in seen.get("secrets", {})),
 }
 
 
@@ -65,24 +69,22 @@ def delete_status(etcd: Etcd) -> None:
 
 
 def inject_all_faults(etcd: Etcd, local: LocalCluster) -> None:
-    kill_operator(etcd.cluster)
     delete_objects(etcd, local)
     kill_pods(etcd, local)
 
 
 FAULTS: dict[str, Callable[[Etcd, LocalCluster], None]] = {
-    "operator killed": lambda etcd, _: kill_operator(etcd.cluster),
     "pods killed": kill_pods,
     "processes killed": kill_processes,
     "objects and status deleted": delete_objects,
     "everything at once": inject_all_faults,
 }
-#: Faults that are injected only at some stages. Early stages have no pods to kill, and test_objects covers
-#: clusters that already serve clients.
+#: Early stages have no pods to kill, and test_objects covers clusters that already serve clients.
 STAGES_BY_FAULT = {
     "pods killed": ("first-pod-runs", "all-pods-run", "recorded"),
     "processes killed": ("first-pod-runs", "all-pods-run", "recorded"),
-    "objects and status deleted": ("pods-wanted", "all-pods-run", "recorded"),
+    "objects and status deleted": ("files-made", "pods-wanted", "all-pods-run", "recorded"),
+    "everything at once": ("first-pod-runs", "all-pods-run", "recorded"),
 }
 
 
@@ -90,10 +92,9 @@ STAGES_BY_FAULT = {
 def test_interrupted_bootstrap_ends_in_healthy_cluster(
     cluster: Cluster, namespace: str, local: LocalCluster, fault: str
 ) -> None:
-    stages = STAGES_BY_FAULT.get(fault, tuple(BOOTSTRAP_STAGES))
+    stages = STAGES_BY_FAULT[fault]
     etcds = [Etcd(cluster=cluster, namespace=namespace, name=stage) for stage in stages]
     recorded_ids = {etcd.name: interrupt_bootstrap(etcd, FAULTS[fault], local) for etcd in etcds}
-    environment.wait_for_operator(cluster)
     for etcd in etcds:
         status = etcd.wait_three_ready()["status"]
         assert recorded_ids[etcd.name] in ("", status["clusterID"]), (
@@ -108,7 +109,7 @@ def test_interrupted_bootstrap_ends_in_healthy_cluster(
 def interrupt_bootstrap(etcd: Etcd, fault: Callable[[Etcd, LocalCluster], None], local: LocalCluster) -> str:
     """Apply the cluster and inject the fault at the stage it is named after. Return the recorded cluster ID, or ""."""
     etcd.apply(resources=SMALL_RESOURCES)
-    kinds = ["configmaps", "statefulsets", "pods", "secrets"]
+    kinds = ["configmaps", "statefulsets", "pods"]
     labels = f"{etcd.labels},app.kubernetes.io/name=etcd"
     for live in feed.watch_resources(etcd.cluster.kubeconfig, kinds, etcd.namespace, labels=labels, timeout=240):
         if BOOTSTRAP_STAGES[etcd.name](live):
@@ -117,16 +118,8 @@ def interrupt_bootstrap(etcd: Etcd, fault: Callable[[Etcd, LocalCluster], None],
     raise AssertionError(f"never observed: {etcd.name}")
 
 
-def test_cluster_applied_before_operator_starts_is_created(cluster: Cluster, etcd: Etcd) -> None:
-    def scale(replicas: int) -> None:
-        cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", f"--replicas={replicas}")
-
-    scale(0)
-    try:
-        cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
+def test_cluster_applied_before_operator_starts_is_created(etcd: Etcd) -> None:
+    with suspend_operator(etcd.cluster):
         etcd.apply(members=1)
         assert etcd.status() == {}
-    finally:
-        scale(2)
-        environment.wait_for_operator(cluster)
     etcd.wait_available()

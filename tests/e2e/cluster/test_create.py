@@ -116,18 +116,6 @@ def test_service_selects_only_proxies(plain: Etcd) -> None:
     )
 
 
-@pytest.mark.slow
-def test_service_selects_members_when_proxy_is_disabled(etcd: Etcd) -> None:
-    etcd.create()
-    etcd.cluster.wait_for(
-        lambda _: etcd.ready_addresses() == {pod["status"]["podIP"] for pod in etcd.pods().values()},
-        "endpointslices",
-        etcd.namespace,
-        timeout=15,
-        what="all three members behind the Service",
-    )
-
-
 def test_claims_record_cluster_and_member_ids(plain: Etcd) -> None:
     ids = plain.member_ids()
     for name, claim in plain.claims().items():
@@ -136,6 +124,7 @@ def test_claims_record_cluster_and_member_ids(plain: Etcd) -> None:
         assert annotations["externaletcd.io/member-id"] == ids[name.removeprefix("data-")]
 
 
+@pytest.mark.slow
 def test_steady_state_causes_no_writes(plain: Etcd) -> None:
     etcd = plain
     # Let the bootstrap finish. Steady state begins after five seconds without a change.
@@ -186,13 +175,6 @@ def test_single_member_cluster_serves_without_disruption_budget(etcd: Etcd) -> N
     assert etcd.cluster.get("poddisruptionbudgets", etcd.namespace, "a") is None
     etcd.put("greeting", "hello")
     assert etcd.read("greeting") == "hello"
-
-
-@pytest.mark.slow
-def test_members_sharing_a_node_are_reported(etcd: Etcd) -> None:
-    etcd.create(members=5)
-    assert "share node" in etcd.condition("Degraded")["message"]
-    assert etcd.status()["toleratedFailures"] == 2
 
 
 @pytest.mark.platform

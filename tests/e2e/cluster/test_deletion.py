@@ -4,8 +4,7 @@ import pytest
 
 from devtools.kube import Manifest
 from e2e.cluster.test_adoption import OWNED
-from e2e.faults.test_recovery import suspend_operator
-from e2e.framework.cluster import Etcd
+from e2e.framework.cluster import Etcd, suspend_operator
 
 pytestmark = pytest.mark.slow
 

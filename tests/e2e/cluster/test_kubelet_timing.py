@@ -10,14 +10,14 @@ import pytest
 import yaml
 
 from devtools import environment
-from e2e.access.test_tls import rotate, wait_rotated
-from e2e.cluster.test_restart import Restarts
 from e2e.framework.cluster import Cluster, Etcd, Manifest
 from e2e.framework.faults import wipe_data
+from e2e.framework.rollouts import Restarts
+from e2e.framework.rotation import rotate, wait_rotated
 from e2e.framework.writers import run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("default_kubelet_timing")]
+pytestmark = [pytest.mark.platform, pytest.mark.usefixtures("default_kubelet_timing")]
 
 #: The kubelet's defaults for the intervals at which it reads its inputs. The local cluster shortens them.
 DEFAULT_TIMING = {"syncFrequency": "1m0s", "fileCheckFrequency": "20s"}

@@ -5,8 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from e2e.data.test_backup import apply_backup, wait_backup_state
-from e2e.data.test_restore import restore, wait_restore_state
+from e2e.framework.backups import apply_backup, restore, wait_backup_state, wait_restore_state
 from e2e.framework.cluster import Etcd, Manifest, is_true
 from e2e.framework.locked_down import (
     ALLOWED_RESOURCES,

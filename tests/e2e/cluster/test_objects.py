@@ -8,12 +8,10 @@ import pytest
 
 from devtools import environment
 from e2e.framework.cluster import (
-    Cluster,
     Etcd,
     Manifest,
     Writer,
     addresses_in,
-    fresh_namespace,
     identity,
     kill_operator,
 )
@@ -36,20 +34,9 @@ OBJECTS = [
 IDS = [f"{plural}/{name}" for plural, name in OBJECTS]
 
 
-@pytest.fixture(scope="module")
-def shared(installed: Cluster) -> Iterator[Etcd]:
-    """One EtcdCluster with data for all tests here."""
-    with fresh_namespace(installed) as namespace:
-        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
-        etcd.create()
-        etcd.put("kept", "yes")
-        yield etcd
-
-
 @pytest.fixture
 def made(shared: Etcd) -> Iterator[Etcd]:
     """The shared EtcdCluster. Teardown asserts that its identity and data are unchanged."""
-    shared.wait_available()
     before = identity(shared)
     yield shared
     environment.wait_for_operator(shared.cluster)
@@ -182,6 +169,16 @@ def test_drift_correction_keeps_foreign_annotations(made: Etcd) -> None:
     assert observed["metadata"]["annotations"]["example.com/note"] == "ours-too"
 
 
+def test_service_selects_members_when_proxy_is_disabled(shared: Etcd) -> None:
+    shared.cluster.wait_for(
+        lambda _: shared.ready_addresses() == {pod["status"]["podIP"] for pod in shared.pods().values()},
+        "endpointslices",
+        shared.namespace,
+        timeout=15,
+        what="all three members behind the Service",
+    )
+
+
 def test_only_ready_members_are_behind_the_service(made: Etcd) -> None:
     address = made.pods()["a-2"]["status"]["podIP"]
     made.kill("a-2", grace=0)
@@ -246,6 +243,7 @@ def remove_cluster_id(etcd: Etcd) -> None:
 
 
 def inject_all_faults(etcd: Etcd) -> None:
+    """The operator restarts too, so that it has nothing but the claims to go by."""
     kill_operator(etcd.cluster)
     delete_status(etcd)
     etcd.cluster.delete("configmaps", etcd.namespace, "a-config")
@@ -265,7 +263,6 @@ FAULTS: dict[str, Callable[[Etcd], None]] = {
     "StatefulSet scaled to 0": scale_stateful_set(0),
     "StatefulSet scaled to 5": scale_stateful_set(5),
     "record taken off": remove_cluster_id,
-    "operator killed": lambda etcd: kill_operator(etcd.cluster),
     "everything at once": inject_all_faults,
 }
 

@@ -1,6 +1,5 @@
 """Every spec field takes effect on creation and on edit. Unsupported changes are rejected or reported as pending."""
 
-import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -126,57 +125,11 @@ def test_the_server_certificate_has_the_extra_names(customized: Etcd) -> None:
     assert {"etcd.example.com", "192.0.2.7"} <= {*dns, *map(str, addresses)}
 
 
-@pytest.fixture(scope="module")
-def single(installed: Cluster) -> Iterator[Etcd]:
-    """A single-member cluster for edits that are expected to be rejected."""
-    with fresh_namespace(installed) as namespace:
-        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
-        etcd.create(members=1)
-        yield etcd
-
-
-@pytest.mark.parametrize("members", [0, 2, 4, 6, 8, 9])
-def test_invalid_size_is_rejected_by_scale_patch_and_apply(single: Etcd, members: int) -> None:
-    patch = json.dumps({"spec": {"members": members}})
-    for command in (
-        ["scale", "etcd/a", f"--replicas={members}"],
-        ["patch", "etcd/a", "--type=merge", "-p", patch],
-        ["patch", "etcd/a", "--type=json", "-p", f'[{{"op":"replace","path":"/spec/members","value":{members}}}]'],
-    ):
-        result = single.cluster.try_kubectl("-n", single.namespace, *command)
-        assert result.returncode
-        assert "must be 1, 3, 5 or 7: " in result.stderr
-    with pytest.raises(KubectlError, match="must be 1, 3, 5 or 7: "):
-        single.apply(members=members)
-    fresh = Etcd(cluster=single.cluster, namespace=single.namespace, name="fresh")
-    with pytest.raises(KubectlError, match="must be 1, 3, 5 or 7: "):
-        fresh.apply(members=members)
-
-
-def test_even_size_error_explains_reason(single: Etcd) -> None:
-    result = single.cluster.try_kubectl("-n", single.namespace, "scale", "etcd/a", "--replicas=4")
-    assert "adds no fault tolerance" in result.stderr
-
-
-REFUSED: dict[str, tuple[Manifest, str]] = {
-    "an unknown field": ({"member": 3}, "unknown field"),
-    "an unknown field within": ({"options": {"quota": "1Gi"}}, "unknown field"),
-    "TLS off for peers": ({"tls": {"peer": {"mode": "Disabled"}}}, "to or from Disabled"),
-    "TLS off for clients": ({"tls": {"client": {"mode": "Disabled"}}}, "to or from Disabled"),
-    "another class": ({"storage": {"size": "1Gi", "storageClassName": "fast"}}, "is immutable"),
-    "a smaller volume": ({"storage": {"size": "512Mi"}}, "cannot shrink"),
-    "a version that is not supported": ({"version": "3.4.30"}, "must be a full version of etcd 3.5, 3.6 or 3.7"),
-    "managed option": ({"options": {"extra": {"data-dir": "/"}}}, "is managed by the operator"),
-    "an election too short": ({"options": {"electionTimeout": "300ms"}}, "at least five times heartbeatInterval"),
-}
-
-
-@pytest.mark.parametrize("case", REFUSED)
-def test_invalid_edit_is_rejected_with_message(single: Etcd, case: str) -> None:
-    spec, message = REFUSED[case]
-    with pytest.raises(KubectlError, match=message):
-        single.apply(**{"members": 1, **spec})
-    assert single.get()["metadata"]["generation"] == 1
+def test_bootstrap_makes_the_storage_class_immutable(customized: Etcd) -> None:
+    """The CRD's rules read the status that the operator wrote. The integration tests cover each rule."""
+    edited = customized_spec(customized.namespace) | {"storage": {"size": "2Gi", "storageClassName": "fast"}}
+    with pytest.raises(KubectlError, match="is immutable"):
+        customized.apply(**edited)
 
 
 def test_an_edit_of_many_fields_reaches_every_member(etcd: Etcd) -> None:

@@ -7,13 +7,15 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
-from e2e.framework.cluster import Cluster, Etcd, Manifest, kill_operator
+from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
+from e2e.framework.cluster import Etcd, Manifest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
+
+BACKUP_PODS = "app.kubernetes.io/name=etcd-backup-save"
 
 
 def pod_of_backup(etcd: Etcd) -> str:
@@ -22,9 +24,8 @@ def pod_of_backup(etcd: Etcd) -> str:
     def running(pods: dict[str, Manifest]) -> bool:
         return any(pod["status"].get("phase") == "Running" for pod in pods.values())
 
-    labels = "app.kubernetes.io/name=etcd-backup-save"
     observed = etcd.cluster.wait_for(
-        running, "pods", etcd.namespace, labels=labels, what="a running backup pod", timeout=60
+        running, "pods", etcd.namespace, labels=BACKUP_PODS, what="a running backup pod", timeout=60
     )
     return next(name for name, pod in observed.items() if pod["status"].get("phase") == "Running")
 
@@ -43,58 +44,36 @@ def kill_members(etcd: Etcd) -> None:
 
 @pytest.mark.parametrize(
     "fault",
-    [lambda etcd: None, evict, kill_members, lambda etcd: kill_operator(etcd.cluster)],
-    ids=["no other fault", "pod evicted", "members killed", "operator killed"],
+    [lambda etcd: None, evict, kill_members],
+    ids=["no other fault", "pod evicted", "members killed"],
 )
-def test_backup_completes_after_store_hangs(etcd: Etcd, s3: S3Server, fault: Callable[[Etcd], None]) -> None:
-    etcd.create()
-    etcd.put("greeting", "hello")
-    apply_s3_secrets(etcd, s3)
+def test_backup_completes_after_store_hangs(shared: Etcd, s3: S3Server, fault: Callable[[Etcd], None]) -> None:
+    name = f"hung-{random.token_hex(3)}"
+    apply_s3_secrets(shared, s3)
     with s3.suspend():
-        apply_backup(etcd, etcd.namespace, s3_store(s3))  # The name must be unique in the bucket.
-        pod_of_backup(etcd)
-        fault(etcd)
-    assert wait_backup_state(etcd, etcd.namespace, "Completed", timeout=120)["verified"] == "Checksum"
-    etcd.wait_available()
-
-
-async def write_large_values(client: EtcdClient, endpoint: Endpoint) -> None:
-    """Write enough data that the upload has far more parts than it sends concurrently."""
-    for number in range(120):
-        await client.put(endpoint, f"big-{number}".encode(), random.token_bytes(2**20))
-
-
-def wait_for_part(s3: S3Server) -> None:
-    """Poll the S3 server's data directory until it contains a part of a multipart upload."""
-    deadline = time.monotonic() + 90
-    while not any(path.is_file() for path in s3.data.rglob("*/multipart/**/*")):
-        assert time.monotonic() < deadline, list(s3.data.rglob("*"))
-        time.sleep(0.01)
-
-
-def test_backup_completes_if_members_are_killed_during_upload(etcd: Etcd, s3: S3Server) -> None:
-    etcd.create()
-    apply_s3_secrets(etcd, s3)
-    etcd.call_member("a-0", write_large_values)
-    apply_backup(etcd, etcd.namespace, s3_store(s3))
-    wait_for_part(s3)
-    with s3.suspend():
-        kill_members(etcd)
-        etcd.wait_available()
-        assert not any(name.startswith(etcd.namespace) for name in stored_files(s3))
-    assert wait_backup_state(etcd, etcd.namespace, "Completed", timeout=180)["verified"] == "Checksum"
-
-
-def test_invalid_credentials_are_reported_and_backup_is_retried(etcd: Etcd, s3: S3Server) -> None:
-    etcd.create(members=1)
-    apply_s3_secrets(etcd, s3)
-    etcd.cluster.kubectl(
-        "-n", etcd.namespace, "patch", "secret", "s3", "-p", '{"stringData":{"AWS_SECRET_ACCESS_KEY":"old"}}'
+        apply_backup(shared, name, s3_store(s3))
+        pod_of_backup(shared)
+        fault(shared)
+    assert wait_backup_state(shared, name, "Completed", timeout=120)["verified"] == "Checksum"
+    shared.cluster.wait_for(
+        lambda pods: all(pod["status"]["phase"] != "Running" for pod in pods.values()),
+        "pods",
+        shared.namespace,
+        labels=BACKUP_PODS,
+        what="no backup pod runs, which the next case could take for its own",
     )
-    apply_backup(etcd, "renewed", s3_store(s3))
-    wait_message(etcd, "renewed", "The secret key is wrong")
-    apply_s3_secrets(etcd, s3)
-    assert wait_backup_state(etcd, "renewed", "Completed", timeout=120)["verified"] == "Checksum"
+    shared.wait_available()
+
+
+def test_invalid_credentials_are_reported_and_backup_is_retried(shared: Etcd, s3: S3Server) -> None:
+    apply_s3_secrets(shared, s3)
+    shared.cluster.kubectl(
+        "-n", shared.namespace, "patch", "secret", "s3", "-p", '{"stringData":{"AWS_SECRET_ACCESS_KEY":"old"}}'
+    )
+    apply_backup(shared, "renewed", s3_store(s3))
+    wait_message(shared, "renewed", "The secret key is wrong")
+    apply_s3_secrets(shared, s3)
+    assert wait_backup_state(shared, "renewed", "Completed", timeout=120)["verified"] == "Checksum"
 
 
 def wait_message(etcd: Etcd, name: str, expected_text: str) -> None:
@@ -110,8 +89,9 @@ def wait_message(etcd: Etcd, name: str, expected_text: str) -> None:
 
 
 @pytest.fixture
-def small_volume(cluster: Cluster, local: LocalCluster, namespace: str) -> Iterator[tuple[str, str]]:
+def small_volume(shared: Etcd, local: LocalCluster) -> Iterator[tuple[str, str]]:
     """Create a claim with a 2 MiB volume, and yield the volume's node and directory."""
+    cluster, namespace = shared.cluster, shared.namespace
     node, folder = local.nodes[-1].name, f"/var/lib/{namespace}"
     local.exec(node, ["sh", "-ec", f"mkdir {folder}; mount -t tmpfs -o size=2m,mode=0777 tmpfs {folder}"])
     values = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
@@ -138,13 +118,47 @@ def small_volume(cluster: Cluster, local: LocalCluster, namespace: str) -> Itera
 
 
 def test_full_volume_is_reported_and_backup_is_retried(
-    etcd: Etcd, local: LocalCluster, small_volume: tuple[str, str]
+    shared: Etcd, local: LocalCluster, small_volume: tuple[str, str]
 ) -> None:
-    etcd.create(members=1)
     for number in range(6):  # Random hexadecimal digits compress only by half.
-        etcd.etcdctl("put", f"big-{number}", stdin=random.token_hex(500_000))
-    apply_backup(etcd, "big", {"volume": {"claimName": "small"}})
-    wait_message(etcd, "big", "The volume is full")
+        shared.etcdctl("put", f"big-{number}", stdin=random.token_hex(500_000))
+    apply_backup(shared, "big", {"volume": {"claimName": "small"}})
+    wait_message(shared, "big", "The volume is full")
     node, folder = small_volume
     local.exec(node, ["mount", "-o", "remount,size=64m", folder])
-    assert wait_backup_state(etcd, "big", "Completed", timeout=180)["verified"] == "Checksum"
+    assert wait_backup_state(shared, "big", "Completed", timeout=180)["verified"] == "Checksum"
+
+
+def test_missing_bucket_is_reported_and_backup_is_retried(shared: Etcd, s3: S3Server) -> None:
+    apply_s3_secrets(shared, s3)
+    apply_backup(shared, "late", s3_store(s3, bucket="not-yet"))
+    wait_message(shared, "late", "bucket does not exist")
+    s3.bucket("not-yet")
+    assert wait_backup_state(shared, "late", "Completed", timeout=90)["verified"] == "Checksum"
+
+
+async def write_large_values(client: EtcdClient, endpoint: Endpoint) -> None:
+    """Write enough data that the upload has far more parts than it sends concurrently."""
+    for number in range(120):
+        await client.put(endpoint, f"big-{number}".encode(), random.token_bytes(2**20))
+
+
+def wait_for_part(s3: S3Server) -> None:
+    """Poll the S3 server's data directory until it contains a part of a multipart upload."""
+    deadline = time.monotonic() + 90
+    while not any(path.is_file() for path in s3.data.rglob("*/multipart/**/*")):
+        assert time.monotonic() < deadline, list(s3.data.rglob("*"))
+        time.sleep(0.01)
+
+
+def test_backup_completes_if_members_are_killed_during_upload(shared: Etcd, s3: S3Server) -> None:
+    apply_s3_secrets(shared, s3)
+    name = "large"
+    shared.call_member("a-0", write_large_values)
+    apply_backup(shared, name, s3_store(s3))
+    wait_for_part(s3)
+    with s3.suspend():
+        kill_members(shared)
+        shared.wait_available()
+        assert not any(file.startswith(name) for file in stored_files(s3))
+    assert wait_backup_state(shared, name, "Completed", timeout=180)["verified"] == "Checksum"

@@ -1,4 +1,7 @@
-"""Disaster recovery drills for a hosted control plane: restoring a deleted namespace, and quorum recovery."""
+"""Disaster recovery drills for a hosted control plane: restoring a deleted namespace, and quorum recovery.
+
+The quorum recovery runs first. After a restore, the revision would be bumped already.
+"""
 
 import contextlib
 import json
@@ -12,12 +15,12 @@ import pytest
 import requests
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
-from e2e.faults.test_recovery import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
-from e2e.framework.cluster import Etcd, Manifest
-from e2e.framework.hosted import CONTROLLERS, NAME, Binding, HostedApiServer
+from e2e.framework.backups import apply_backup, apply_s3_secrets, restore, s3_store, wait_backup_state
+from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace
+from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer
+from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
+pytestmark = [pytest.mark.slow, pytest.mark.journey, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 SHOP = "/api/v1/namespaces/shop"
 CONFIG_MAPS = f"{SHOP}/configmaps"
@@ -80,14 +83,20 @@ def run_informer(hosted: HostedApiServer) -> Iterator[Informer]:
     thread.join(30)
 
 
-@pytest.fixture
-def hosted(etcd: Etcd, endpoints: str) -> HostedApiServer:
+@pytest.fixture(scope="module")
+def etcd(installed: Cluster) -> Iterator[Etcd]:
+    with fresh_namespace(installed) as namespace:
+        yield Etcd(cluster=installed, namespace=namespace, name="a")
+
+
+@pytest.fixture(scope="module")
+def hosted(etcd: Etcd) -> HostedApiServer:
     """A control plane of two API servers on EtcdCluster `a`, with a namespace in use."""
     etcd.apply(proxy={"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}})
     server = HostedApiServer(cluster=etcd.cluster, namespace=etcd.namespace)
     etcd.cluster.apply(*server.manifests())
     binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
-    binding.apply(endpoints=endpoints)
+    binding.apply()
     binding.wait_reason("Bound", "2 of 2 instances", timeout=240)
     etcd.cluster.apply(*server.controllers())
     for name in CONTROLLERS:
@@ -137,41 +146,7 @@ def deployment(name: str) -> Manifest:
     return {"metadata": {"name": name}, "spec": {"selector": {"matchLabels": labels}, "template": pod}}
 
 
-@pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
-def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
-    apply_s3_secrets(etcd, s3)
-    last = f"under-{endpoints.lower()}"
-    apply_backup(etcd, last, s3_store(s3))
-    wait_backup_state(etcd, last, "Completed", timeout=90)
-    with run_informer(hosted) as informer:
-        informer.wait(lambda names: len(names) >= 20, timeout=30)
-        everything, before = set(informer.names), restart_counts(hosted)
-        send_request(hosted, "DELETE", SHOP)
-        informer.wait(lambda names: not names, timeout=60)
-
-        head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdRestore"}
-        metadata = {"name": "back", "namespace": etcd.namespace}
-        spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": last}}}
-        etcd.cluster.apply({**head, "metadata": metadata, "spec": spec})
-        target = ("etcdrestores", etcd.namespace, "back")
-        etcd.cluster.wait_for_one(
-            lambda observed: observed.get("status", {}).get("phase") == "Completed",
-            *target,
-            what="restored",
-            timeout=240,
-        )
-        informer.wait(lambda names: names == everything, timeout=60)
-
-        # The controllers must also have picked up the restored state, so they react to new objects.
-        send_request(hosted, "POST", DEPLOYMENTS, **deployment("after"))
-        wait_for_controllers(hosted, "after")
-        assert restart_counts(hosted) == before, "an API server had to be restarted"
-
-
-@pytest.mark.parametrize("endpoints", ["Proxy"])
-def test_api_servers_reload_their_caches_after_a_quorum_recovery(
-    hosted: HostedApiServer, etcd: Etcd, endpoints: str
-) -> None:
+def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedApiServer, etcd: Etcd) -> None:
     with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
         destroy_volumes(etcd, "a-0", "a-1")
@@ -184,3 +159,39 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(
         assert 10**9 < int(created["metadata"]["resourceVersion"]) < 10**14
         informer.wait(lambda names: {"order-19", "after"} <= names, timeout=60)
         assert informer.lists > lists
+    etcd.patch({"spec": {"recovery": None}})
+    send_request(hosted, "POST", DEPLOYMENTS, **deployment("recovered"))
+    wait_for_controllers(hosted, "recovered")
+
+
+@pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
+def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
+    binding.apply(endpoints=endpoints)
+    binding.wait_reason("Bound", "2 of 2 instances", timeout=240)
+    # Outdated API servers may still be terminating.
+    etcd.cluster.wait_for(lambda pods: len(pods) == 2, "pods", etcd.namespace, labels=LABELS, what="two API servers")
+    apply_s3_secrets(etcd, s3)
+    last = f"under-{endpoints.lower()}"
+    apply_backup(etcd, last, s3_store(s3))
+    wait_backup_state(etcd, last, "Completed", timeout=90)
+    with run_informer(hosted) as informer:
+        informer.wait(lambda names: len(names) >= 20, timeout=30)
+        everything, before = set(informer.names), restart_counts(hosted)
+        send_request(hosted, "DELETE", SHOP)
+        informer.wait(lambda names: not names, timeout=60)
+
+        restore(etcd, last, clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": last}}})
+        target = ("etcdrestores", etcd.namespace, last)
+        etcd.cluster.wait_for_one(
+            lambda observed: observed.get("status", {}).get("phase") == "Completed",
+            *target,
+            what="restored",
+            timeout=240,
+        )
+        informer.wait(lambda names: names == everything, timeout=60)
+
+        # The controllers must also have picked up the restored state, so they react to new objects.
+        send_request(hosted, "POST", DEPLOYMENTS, **deployment(last))
+        wait_for_controllers(hosted, last)
+        assert restart_counts(hosted) == before, "an API server had to be restarted"

@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from devtools.s3_server import BUCKET, S3Server
-from e2e.data.test_backup import apply_s3_secrets
-from e2e.data.test_restore import restore, store_of, wait_restore_state
-from e2e.framework.cluster import Etcd, kill_operator
+from e2e.framework.backups import apply_s3_secrets, restore, store_of, wait_restore_state
+from e2e.framework.cluster import Etcd
 from integration.etcd_processes import OLDEST_SOURCE_VERSION
 from support.snapshots import ENCODINGS
 from support.source_etcd import save_source_etcd
@@ -41,8 +40,6 @@ def test_snapshot_of_the_oldest_etcd_is_imported_after_a_truncated_file_is_rejec
     assert etcd.read("greeting") == "before"
 
     import_file("import", path="old/snapshot", sha256=hashlib.sha256(archive).hexdigest())
-    wait_restore_state(etcd, "import", "Staging")
-    kill_operator(etcd.cluster)
     assert wait_restore_state(etcd, "import", "Completed")["safetySnapshot"]
     etcd.wait_three_ready()
     assert etcd.read("greeting") == "imported"

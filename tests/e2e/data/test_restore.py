@@ -2,161 +2,106 @@
 
 import json
 import re
-from typing import Any
 
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
-from e2e.framework.cluster import Etcd, Manifest, fresh_namespace, kill_operator
-from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from e2e.framework.backups import (
+    RESTORE_TIMEOUT_SECONDS,
+    apply_backup,
+    apply_s3_secrets,
+    back_up_greeting,
+    client_settings,
+    location_of,
+    restore,
+    send_request,
+    store_of,
+    wait_backup_state,
+    wait_restore,
+    wait_restore_state,
+)
+from e2e.framework.cluster import Etcd, Manifest, kill_operator
 
 pytestmark = pytest.mark.slow
 
-#: Time for staging, a restart of all members, and an operator crash in between.
-RESTORE_TIMEOUT_SECONDS = 120.0
+
+@pytest.fixture(scope="module")
+def shared_spec(old_etcd_images: None) -> Manifest:
+    """An older version, so that a backup can seed a cluster of the next one."""
+    return {"version": "3.6.16"}
 
 
-def store_of(etcd: Etcd, s3: S3Server) -> Manifest:
-    """Return a store with a separate prefix for this test, because backup names must be unique within a prefix."""
-    return s3_store(s3, prefix=f"{etcd.namespace}/")
-
-
-def create_with_backup(etcd: Etcd, s3: S3Server, **spec: Any) -> None:
-    """Create the cluster, take the backup `old`, and then overwrite the key."""
-    etcd.create(members=3, **spec)
-    apply_s3_secrets(etcd, s3)
-    etcd.put("greeting", "old")
-    apply_backup(etcd, "old", store_of(etcd, s3))
-    wait_backup_state(etcd, "old", "Completed", timeout=90)
-    etcd.put("greeting", "new")
-
-
-def send_request(etcd: Etcd, request: str, **more: Any) -> None:
-    """Set the restore annotation on the EtcdCluster, as an EtcdRestore would."""
-    text = json.dumps({"id": request, **more})
-    etcd.patch({"metadata": {"annotations": {RESTORE_ANNOTATION: text}}})
-
-
-def wait_restore(etcd: Etcd, state: str) -> Manifest:
-    current = etcd.wait_status(
-        lambda status: status.get("restore", {}).get("phase") == state,
-        what=f"restore {state}",
-        timeout=RESTORE_TIMEOUT_SECONDS,
-    )
-    restore_status: Manifest = current["restore"]
-    return restore_status
-
-
-def test_in_place_restore_survives_operator_crash(etcd: Etcd, s3: S3Server) -> None:
-    create_with_backup(etcd, s3)
-    before, client_view = etcd.status()["clusterID"], client_settings(etcd)
-    send_request(etcd, "one", location={"store": store_of(etcd, s3), "name": "old"})
-    wait_restore(etcd, "Stopping")
-    kill_operator(etcd.cluster)
-    result = wait_restore(etcd, "Completed")
-    assert etcd.read("greeting") == "old"
+def test_in_place_restore_survives_operator_crash(shared: Etcd, s3: S3Server) -> None:
+    source = location_of(shared, s3, back_up_greeting(shared, s3))
+    before, client_view = shared.status()["clusterID"], client_settings(shared)
+    send_request(shared, "one", **source)
+    wait_restore(shared, "Stopping")
+    kill_operator(shared.cluster)
+    result = wait_restore(shared, "Completed")
+    assert shared.read("greeting") == "old"
     assert 10**9 < result["revision"] < 10**14
-    assert etcd.status()["clusterID"] == result["clusterID"] != before
-    assert client_settings(etcd) == client_view
-    etcd.put("greeting", "after")
-
-
-def client_settings(etcd: Etcd) -> dict[str, str]:
-    """Return the Service IPs and the client Secret's data, by name."""
-    addresses = {
-        item["metadata"]["name"]: item["spec"]["clusterIP"]
-        for item in etcd.cluster.list("services", etcd.namespace, labels=etcd.labels)
-    }
-    return {**addresses, **{name: value.hex() for name, value in etcd.secret("client").items()}}
-
-
-def restore(etcd: Etcd, name: str, **spec: Any) -> None:
-    """Apply an EtcdRestore."""
-    head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdRestore"}
-    etcd.cluster.apply({**head, "metadata": {"name": name, "namespace": etcd.namespace}, "spec": spec})
-
-
-def wait_restore_state(etcd: Etcd, name: str, state: str) -> Manifest:
-    """The EtcdRestore's status once it is in that state."""
-    manifest = etcd.cluster.wait_for_one(
-        lambda observed: observed.get("status", {}).get("phase") == state,
-        "etcdrestores",
-        etcd.namespace,
-        name,
-        what=f"EtcdRestore {name} {state}",
-        timeout=RESTORE_TIMEOUT_SECONDS,
-    )
-    status: Manifest = manifest["status"]
-    return status
+    assert shared.status()["clusterID"] == result["clusterID"] != before
+    assert client_settings(shared) == client_view
+    shared.put("greeting", "after")
 
 
 @pytest.mark.parametrize("quorum", ["healthy", "lost"])
-def test_restore_rolls_back_and_backup_seeds_new_cluster(
-    etcd: Etcd, s3: S3Server, old_etcd_images: None, quorum: str
-) -> None:
-    create_with_backup(etcd, s3, version="3.6.16")
+def test_restore_rolls_back(shared: Etcd, s3: S3Server, quorum: str) -> None:
+    name = back_up_greeting(shared, s3)
     if quorum == "lost":
         for member in ("a-0", "a-1"):
-            etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
+            shared.cluster.delete("persistentvolumeclaims", shared.namespace, f"data-{member}")
         for member in ("a-0", "a-1"):
-            etcd.kill(member, grace=0)
-    source = {"location": {"store": store_of(etcd, s3), "name": "old"}}
-    back = {"clusterRef": {"name": "a"}, "from": source}
-    restore(etcd, "back", **back)
-    wait_restore_state(etcd, "back", "Snapshotting")
-    kill_operator(etcd.cluster)
-    result = wait_restore_state(etcd, "back", "Completed")
+            shared.kill(member, grace=0)
+    request = {"clusterRef": {"name": "a"}, "from": location_of(shared, s3, name)}
+    restore(shared, name, **request)
+    result = wait_restore_state(shared, name, "Completed")
     before, backup_revision = (
-        wait_backup_state(etcd, name, "Completed")["revision"] for name in (result["safetySnapshot"], "old")
+        wait_backup_state(shared, backup, "Completed")["revision"] for backup in (result["safetySnapshot"], name)
     )
     assert before > backup_revision
-    assert etcd.read("greeting") == "old"
+    assert shared.read("greeting") == "old"
 
-    restore(etcd, "back", **back, rollback=True)
-    wait_restore_state(etcd, "back", "RollingBack")
-    kill_operator(etcd.cluster)
-    wait_restore_state(etcd, "back", "RolledBack")
-    assert etcd.read("greeting") == "new"
-    etcd.wait_reconciled()
-
-    with fresh_namespace(
-        etcd.cluster
-    ) as other_namespace:  # Restore to the next minor version, using only the location.
-        other = Etcd(cluster=etcd.cluster, namespace=other_namespace, name="b")
-        apply_s3_secrets(other, s3)
-        new = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
-        restore(other, "copy", newCluster={"name": "b", "spec": new}, **{"from": source})
-        wait_restore_state(other, "copy", "Staging")
-        kill_operator(etcd.cluster)
-        wait_restore_state(other, "copy", "Completed")
-        assert other.read("greeting") == "old"
+    restore(shared, name, **request, rollback=True)
+    wait_restore_state(shared, name, "RolledBack")
+    assert shared.read("greeting") == "new"
+    shared.wait_reconciled()
 
 
-def test_node_local_backup_is_restored_to_members_on_other_nodes(etcd: Etcd) -> None:
-    etcd.create(members=3)
-    assert len({pod["spec"]["nodeName"] for pod in etcd.pods().values()}) > 1
-    etcd.put("greeting", "old")
+def test_backup_seeds_cluster_of_the_next_version_in_another_namespace(
+    shared: Etcd, s3: S3Server, namespace: str
+) -> None:
+    source = location_of(shared, s3, back_up_greeting(shared, s3))
+    other = Etcd(cluster=shared.cluster, namespace=namespace, name="b")
+    apply_s3_secrets(other, s3)
+    spec = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
+    restore(other, "copy", newCluster={"name": "b", "spec": spec}, **{"from": source})
+    wait_restore_state(other, "copy", "Completed")
+    assert other.read("greeting") == "old"
+
+
+def test_node_local_backup_is_restored_to_members_on_other_nodes(shared: Etcd) -> None:
+    assert len({pod["spec"]["nodeName"] for pod in shared.pods().values()}) > 1
+    shared.put("greeting", "old")
     claim = {
         "accessModes": ["ReadWriteOnce"],
         "storageClassName": "local-path",
         "resources": {"requests": {"storage": "1Gi"}},
     }
-    metadata = {"name": "backups", "namespace": etcd.namespace}
-    etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
-    apply_backup(etcd, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
-    result = wait_backup_state(etcd, "old", "Completed", timeout=90)
+    metadata = {"name": "backups", "namespace": shared.namespace}
+    shared.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
+    apply_backup(shared, "old", {"volume": {"claimName": "backups", "path": "tenant-a"}})
+    result = wait_backup_state(shared, "old", "Completed", timeout=90)
     assert re.fullmatch(r"volume://backups/tenant-a/old\.[0-9a-f]{8}\.db\.zst", result["url"])
-    etcd.put("greeting", "new")
+    shared.put("greeting", "new")
 
-    restore(etcd, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})
-    etcd.cluster.wait_for_one(bool, "pods", etcd.namespace, "a-restore-relay", timeout=RESTORE_TIMEOUT_SECONDS)
-    kill_operator(etcd.cluster)
-    etcd.cluster.delete("pods", etcd.namespace, "a-restore-relay")
-    wait_restore_state(etcd, "back", "Completed")
-    assert etcd.read("greeting") == "old"
+    restore(shared, "back", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "old"}}})
+    shared.cluster.wait_for_one(bool, "pods", shared.namespace, "a-restore-relay", timeout=RESTORE_TIMEOUT_SECONDS)
+    shared.cluster.delete("pods", shared.namespace, "a-restore-relay")
+    wait_restore_state(shared, "back", "Completed")
+    assert shared.read("greeting") == "old"
     for plural in ("pods", "networkpolicies"):
-        etcd.cluster.wait_until_gone(plural, etcd.namespace, name="a-restore-relay", timeout=30)
+        shared.cluster.wait_until_gone(plural, shared.namespace, name="a-restore-relay", timeout=30)
 
 
 def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> None:
@@ -165,14 +110,15 @@ def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> 
 
     def check_skipped() -> None:
         wait_restore_state(etcd, "back", "Skipped")
-        assert wait_backup_state(etcd, "old", "Completed", timeout=90)["url"] == url
+        assert wait_backup_state(etcd, backup, "Completed", timeout=90)["url"] == url
         etcd.wait_reconciled()
         assert etcd.read_from("a-0", "greeting") == "newest"
 
     kinds = "etcdrestores,etcdbackups,etcdclusters"
-    create_with_backup(etcd, s3)
-    url = wait_backup_state(etcd, "old", "Completed")["url"]
-    back = {"clusterRef": {"name": "a"}, "from": {"location": {"store": store_of(etcd, s3), "name": "old"}}}
+    etcd.create()
+    backup = back_up_greeting(etcd, s3)
+    url = wait_backup_state(etcd, backup, "Completed")["url"]
+    back = {"clusterRef": {"name": "a"}, "from": location_of(etcd, s3, backup)}
     restore(etcd, "back", **back)
     snapshot = wait_restore_state(etcd, "back", "Completed")["safetySnapshot"]
     etcd.put("greeting", "newest")
@@ -189,10 +135,10 @@ def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> 
     kubectl("delete", kinds, "--all")
     etcd.cluster.wait_until_gone("pods", etcd.namespace, labels=etcd.labels)
     restore(etcd, "back", **back)
-    apply_backup(etcd, "old", store_of(etcd, s3))
+    apply_backup(etcd, backup, store_of(etcd, s3))
     etcd.apply(members=3)
     check_skipped()
 
-    restore(etcd, "again", clusterRef={"name": "a"}, safetySnapshot=False, **{"from": {"backupRef": {"name": "old"}}})
+    restore(etcd, "again", clusterRef={"name": "a"}, safetySnapshot=False, **{"from": {"backupRef": {"name": backup}}})
     wait_restore_state(etcd, "again", "Completed")
     assert etcd.read_from("a-0", "greeting") == "old"

@@ -6,20 +6,23 @@ from contextlib import contextmanager
 import pytest
 
 from devtools.s3_server import BUCKET, S3Server
-from e2e.data.test_backup import apply_backup, wait_backup_state
-from e2e.data.test_restore import RESTORE_TIMEOUT_SECONDS, create_with_backup, restore, store_of, wait_restore_state
-from e2e.framework.cluster import Etcd, Manifest, find_condition_text
+from e2e.framework.backups import (
+    RESTORE_TIMEOUT_SECONDS,
+    apply_backup,
+    back_up_greeting,
+    location_of,
+    restore,
+    store_of,
+    wait_backup_state,
+    wait_restore_state,
+)
+from e2e.framework.cluster import Etcd, find_condition_text
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
 #: These tests do not need the pre-restore data, so they skip the safety snapshot.
 WITHOUT_SAFETY_SNAPSHOT = {"clusterRef": {"name": "a"}, "safetySnapshot": False}
-
-
-def source_of(etcd: Etcd, s3: S3Server, name: str = "old") -> Manifest:
-    """Refer to a backup by location only, so that its metadata is unknown until the download."""
-    return {"location": {"store": store_of(etcd, s3), "name": name}}
 
 
 def wait_restore_condition(etcd: Etcd, name: str, *expected_text: str) -> str:
@@ -34,72 +37,68 @@ def wait_restore_condition(etcd: Etcd, name: str, *expected_text: str) -> str:
     return find_condition_text(observed, *expected_text)
 
 
-def test_only_one_of_two_concurrent_restores_runs(etcd: Etcd, s3: S3Server) -> None:
-    create_with_backup(etcd, s3)
-    apply_backup(etcd, "newer", store_of(etcd, s3))
-    wait_backup_state(etcd, "newer", "Completed", timeout=90)
-    restore(etcd, "one", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "old"}}})
-    restore(etcd, "two", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "newer"}}})
+def test_only_one_of_two_concurrent_restores_runs(shared: Etcd, s3: S3Server) -> None:
+    name = back_up_greeting(shared, s3)
+    apply_backup(shared, "newer", store_of(shared, s3))
+    wait_backup_state(shared, "newer", "Completed", timeout=90)
+    restore(shared, "one", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": name}}})
+    restore(shared, "two", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "newer"}}})
+    requests = ("one", "two")
     outcomes = {"Completed", "Failed"}
-    ended = etcd.cluster.wait_for(
-        lambda observed: {item.get("status", {}).get("phase") for item in observed.values()} == outcomes,
+    ended = shared.cluster.wait_for(
+        lambda observed: {observed[request].get("status", {}).get("phase") for request in requests} == outcomes,
         "etcdrestores",
-        etcd.namespace,
+        shared.namespace,
         what="one restore to complete and the other to fail",
         timeout=2 * RESTORE_TIMEOUT_SECONDS,
     )
-    names = {item["status"]["phase"]: name for name, item in ended.items()}
+    names = {ended[request]["status"]["phase"]: request for request in requests}
     assert find_condition_text(ended[names["Failed"]], "after this restore was requested")
-    assert etcd.read("greeting") == {"one": "old", "two": "new"}[names["Completed"]]
-    etcd.wait_reconciled()
+    assert shared.read("greeting") == {"one": "old", "two": "new"}[names["Completed"]]
+    shared.wait_reconciled()
 
 
-def test_scale_up_completes_after_restore(etcd: Etcd, s3: S3Server) -> None:
-    create_with_backup(etcd, s3)
-    etcd.scale(5)
-    restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": source_of(etcd, s3)})
-    wait_restore_state(etcd, "back", "Completed")
-    etcd.wait_reconciled()
-    assert len(etcd.voters()) == 5
-    assert etcd.read("greeting") == "old"
-
-
-def test_backup_from_newer_etcd_is_rejected_without_outage(etcd: Etcd, s3: S3Server, old_etcd_images: None) -> None:
-    create_with_backup(etcd, s3, version="3.7.3")
-    older = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="older")
+def test_backup_from_newer_etcd_is_rejected_without_outage(shared: Etcd, s3: S3Server, old_etcd_images: None) -> None:
+    name = back_up_greeting(shared, s3)
+    older = Etcd(cluster=shared.cluster, namespace=shared.namespace, name="older")
     older.create(members=1, version="3.6.16")
     older.put("greeting", "of 3.6")
-    restore(older, "back", **{**WITHOUT_SAFETY_SNAPSHOT, "clusterRef": {"name": "older"}, "from": source_of(etcd, s3)})
-    wait_restore_state(older, "back", "Failed")
-    assert "3.7" in wait_restore_condition(older, "back", "spec.version")
+    restore(
+        older,
+        name,
+        **{**WITHOUT_SAFETY_SNAPSHOT, "clusterRef": {"name": "older"}, "from": location_of(shared, s3, name)},
+    )
+    wait_restore_state(older, name, "Failed")
+    assert "3.7" in wait_restore_condition(older, name, "spec.version")
     assert older.read("greeting") == "of 3.6"
+    older.delete(wait=False)
 
 
-def test_corrupt_backup_is_rejected_before_cutover(etcd: Etcd, s3: S3Server) -> None:
-    create_with_backup(etcd, s3)
-    (path,) = (s3.data / BUCKET / etcd.namespace).glob("old.*.zst")
+def test_corrupt_backup_is_rejected_before_cutover(shared: Etcd, s3: S3Server) -> None:
+    name = back_up_greeting(shared, s3)
+    (path,) = (s3.data / BUCKET / shared.namespace).glob(f"{name}.*.zst")
     content = bytearray(path.read_bytes())
     content[len(content) // 2] ^= 1
     path.write_bytes(content)
-    before = etcd.status()["clusterID"]
-    restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": "old"}}})
-    wait_restore_state(etcd, "back", "Failed")
-    wait_restore_condition(etcd, "back", "Backup old is damaged")
-    assert (etcd.read("greeting"), etcd.status()["clusterID"]) == ("new", before)
-    wait_backup_state(etcd, "old", "Failed")  # Schedules no longer count it as a valid backup.
+    before = shared.status()["clusterID"]
+    restore(shared, name, **WITHOUT_SAFETY_SNAPSHOT, **{"from": {"backupRef": {"name": name}}})
+    wait_restore_state(shared, name, "Failed")
+    wait_restore_condition(shared, name, f"Backup {name} is damaged")
+    assert (shared.read("greeting"), shared.status()["clusterID"]) == ("new", before)
+    wait_backup_state(shared, name, "Failed")  # Schedules no longer count it as a valid backup.
 
 
-def test_restore_waits_for_unreachable_store_while_etcd_serves(etcd: Etcd, s3: S3Server) -> None:
-    create_with_backup(etcd, s3)
+def test_restore_waits_for_unreachable_store_while_etcd_serves(shared: Etcd, s3: S3Server) -> None:
+    name = back_up_greeting(shared, s3)
     s3.stop()
     try:
-        restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": source_of(etcd, s3)})
-        wait_restore_condition(etcd, "back", "The store refused the connection")
-        etcd.put("greeting", "newer")
+        restore(shared, name, **WITHOUT_SAFETY_SNAPSHOT, **{"from": location_of(shared, s3, name)})
+        wait_restore_condition(shared, name, "The store refused the connection")
+        shared.put("greeting", "newer")
     finally:
         s3.start()
-    wait_restore_state(etcd, "back", "Completed")
-    assert etcd.read("greeting") == "old"
+    wait_restore_state(shared, name, "Completed")
+    assert shared.read("greeting") == "old"
 
 
 @contextmanager
@@ -113,11 +112,21 @@ def limit_volume_space(etcd: Etcd, local: LocalCluster, member: str) -> Iterator
         local.exec(node, ["umount", "-l", folder])
 
 
-def test_insufficient_space_is_reported_and_staging_is_retried(etcd: Etcd, s3: S3Server, local: LocalCluster) -> None:
-    create_with_backup(etcd, s3)
-    with limit_volume_space(etcd, local, "a-1"):
-        restore(etcd, "back", **WITHOUT_SAFETY_SNAPSHOT, **{"from": source_of(etcd, s3)})
-        wait_restore_condition(etcd, "back", "a-1: The volume has 6", "Increase spec.storage.size")
-        assert etcd.read("greeting") == "new"
-    wait_restore_state(etcd, "back", "Completed")
-    assert etcd.read("greeting") == "old"
+def test_insufficient_space_is_reported_and_staging_is_retried(shared: Etcd, s3: S3Server, local: LocalCluster) -> None:
+    name = back_up_greeting(shared, s3)
+    with limit_volume_space(shared, local, "a-1"):
+        restore(shared, name, **WITHOUT_SAFETY_SNAPSHOT, **{"from": location_of(shared, s3, name)})
+        wait_restore_condition(shared, name, "a-1: The volume has 6", "Increase spec.storage.size")
+        assert shared.read("greeting") == "new"
+    wait_restore_state(shared, name, "Completed")
+    assert shared.read("greeting") == "old"
+
+
+def test_scale_up_completes_after_restore(shared: Etcd, s3: S3Server) -> None:
+    name = back_up_greeting(shared, s3)
+    shared.scale(5)
+    restore(shared, name, **WITHOUT_SAFETY_SNAPSHOT, **{"from": location_of(shared, s3, name)})
+    wait_restore_state(shared, name, "Completed")
+    shared.wait_reconciled()
+    assert len(shared.voters()) == 5
+    assert shared.read("greeting") == "old"

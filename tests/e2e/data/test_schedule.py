@@ -3,8 +3,8 @@
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
-from e2e.framework.cluster import Etcd, Manifest, kill_operator
+from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
+from e2e.framework.cluster import Etcd, Manifest
 
 pytestmark = pytest.mark.slow
 
@@ -28,12 +28,6 @@ def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) ->
     etcd.cluster.kubectl("-n", etcd.namespace, "label", "etcdbak", OLD, f"externaletcd.io/schedule={etcd.name}")
     wait_backup_state(etcd, OLD, "Completed")
     etcd.cluster.apply(schedule(etcd, s3_store(s3), retention={"keepLast": 1}))
-
-    def runs(backups: dict[str, Manifest]) -> bool:
-        return any(item.get("status", {}).get("phase") == "Running" for item in backups.values())
-
-    etcd.cluster.wait_for(runs, "etcdbackups", etcd.namespace, what="the first run", timeout=150)
-    kill_operator(etcd.cluster)
 
     def has_new_backup(observed: Manifest) -> bool:
         return bool(observed.get("status", {}).get("lastBackup", {}).get("name", OLD) != OLD)

@@ -4,11 +4,10 @@ from collections.abc import Callable
 
 import pytest
 
-from devtools import environment
-from e2e.cluster.test_restart import uids
-from e2e.faults.test_recovery import list_directories
-from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Etcd, KubectlError, kill_operator
+from e2e.framework.cluster import Etcd, KubectlError, suspend_operator
 from e2e.framework.faults import wipe_data
+from e2e.framework.members import list_directories
+from e2e.framework.rollouts import uids
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -23,28 +22,23 @@ def corrupt(etcd: Etcd, local: LocalCluster, member: str) -> None:
     assert result.returncode == 0, result
 
 
-@pytest.mark.parametrize("operator", ["lives", "is killed"])
 @pytest.mark.parametrize(
     ("damage", "why"),
     [(wipe_data, "the data directory is empty"), (corrupt, "the database")],
     ids=["emptied", "corrupt"],
 )
 def test_one_damaged_member_of_three_is_replaced(
-    etcd: Etcd, local: LocalCluster, damage: Callable[[Etcd, LocalCluster, str], None], why: str, operator: str
+    shared: Etcd, local: LocalCluster, damage: Callable[[Etcd, LocalCluster, str], None], why: str
 ) -> None:
-    etcd.create()
-    etcd.put("kept", "yes")
-    before, ids = etcd.status(), etcd.member_ids()
-    damage(etcd, local, "a-1")
-    etcd.wait_event("RemovingMember", "a-1", why)
-    if operator == "is killed":
-        kill_operator(etcd.cluster)
-    observed = etcd.wait_reconciled()
+    before, ids = shared.status(), shared.member_ids()
+    damage(shared, local, "a-1")
+    shared.wait_event("RemovingMember", "a-1", why)
+    observed = shared.wait_reconciled()
     assert observed["status"]["quorum"] == "3/3"
-    assert etcd.voters() == set(ids)
-    now = etcd.member_ids()
+    assert shared.voters() == set(ids)
+    now = shared.member_ids()
     assert {name for name in ids if now[name] != ids[name]} == {"a-1"}
-    assert etcd.read_from("a-1", "kept") == "yes"
+    assert shared.read_from("a-1", "kept") == "yes"
     assert (observed["status"]["clusterID"], observed["status"]["bootstrap"]) == (
         before["clusterID"],
         before["bootstrap"],
@@ -57,30 +51,28 @@ def directories(etcd: Etcd, local: LocalCluster, member: str) -> set[str]:
     return list_directories(local, node, etcd.volume_folder(member))
 
 
-def test_old_data_is_kept_until_retention_expires(etcd: Etcd, local: LocalCluster) -> None:
-    etcd.create()
-    etcd.put("kept", "yes")
-    (initial_directory,) = directories(etcd, local, "a-1")
-    corrupt(etcd, local, "a-1")
-    etcd.wait_event("RemovingMember", "a-1", f"Its old data directory {initial_directory} stays on data-a-1")
-    etcd.wait_reconciled()
-    all_directories, pods = directories(etcd, local, "a-1"), uids(etcd)
+def test_old_data_is_kept_until_retention_expires(shared: Etcd, local: LocalCluster) -> None:
+    (initial_directory,) = directories(shared, local, "a-2")
+    corrupt(shared, local, "a-2")
+    shared.wait_event("RemovingMember", "a-2", f"Its old data directory {initial_directory} stays on data-a-2")
+    shared.wait_reconciled()
+    all_directories, pods = directories(shared, local, "a-2"), uids(shared)
     assert len(all_directories) == 2
-    etcd.patch({"spec": {"healing": {"oldDataRetention": "0s"}}})
-    etcd.wait_event("DeletingOldData", "a-1", initial_directory)
-    etcd.cluster.wait_for_one(
+    shared.patch({"spec": {"healing": {"oldDataRetention": "0s"}}})
+    shared.wait_event("DeletingOldData", "a-2", initial_directory)
+    shared.cluster.wait_for_one(
         lambda claim: not claim["metadata"]["annotations"]["externaletcd.io/old-data"],
         "persistentvolumeclaims",
-        etcd.namespace,
-        "data-a-1",
+        shared.namespace,
+        "data-a-2",
         what="the old data is reported as deleted",
         timeout=60,
     )
-    assert directories(etcd, local, "a-1") == all_directories - {initial_directory}
-    etcd.cluster.wait_until_gone("pods", etcd.namespace, name="a-1-cleanup")
-    assert uids(etcd) == pods
-    assert etcd.status()["quorum"] == "3/3"
-    assert etcd.read_from("a-1", "kept") == "yes"
+    assert directories(shared, local, "a-2") == all_directories - {initial_directory}
+    shared.cluster.wait_until_gone("pods", shared.namespace, name="a-2-cleanup")
+    assert uids(shared) == pods
+    assert shared.status()["quorum"] == "3/3"
+    assert shared.read_from("a-2", "kept") == "yes"
 
 
 def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: LocalCluster) -> None:
@@ -88,10 +80,7 @@ def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: L
     etcd.create(members=1)
     etcd.put("kept", "yes")
     before = etcd.status()["clusterID"]
-    deployment = f"deployment/{OPERATOR}"
-    etcd.cluster.kubectl("scale", "-n", OPERATOR, deployment, "--replicas=0")
-    try:
-        etcd.cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
+    with suspend_operator(etcd.cluster):
         wipe_data(etcd, local, "a-0")
         etcd.cluster.wait_for_one(
             lambda pod: any(status["restartCount"] > 1 for status in pod["status"]["containerStatuses"]),
@@ -100,9 +89,6 @@ def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: L
             "a-0",
             what="repeated startup failures",
         )
-    finally:
-        etcd.cluster.kubectl("scale", "-n", OPERATOR, deployment, "--replicas=2")
-        environment.wait_for_operator(etcd.cluster)
     etcd.wait_condition("a-0", "the data directory is empty", timeout=30)
     assert etcd.condition("Available")["status"] == "False"
     assert etcd.status()["clusterID"] == before

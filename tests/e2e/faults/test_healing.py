@@ -13,13 +13,17 @@ from e2e.framework.cluster import (
     Etcd,
     Manifest,
     condition_of,
-    kill_operator,
     reports_unhealthy,
 )
+from e2e.framework.members import member_on
 from e2e.framework.writers import run_writers
 from etcd_operator.core.etcd.model import KeyHash
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.slow
+
+#: Time for the status to report a member on a stopped node.
+REPORT_TIMEOUT_SECONDS = 10.0
 REPLACE_AFTER = timedelta(seconds=20)
 #: Covers 16 s until the node is reported as not ready, then replaceAfter, then the new member's startup.
 REPLACEMENT_TIMEOUT_SECONDS = 150.0
@@ -42,10 +46,6 @@ def victim(cluster: Cluster, local: LocalCluster) -> Iterator[str]:
 def create(etcd: Etcd, after: str = f"{REPLACE_AFTER.seconds}s") -> None:
     etcd.create(members=3, storage={"size": "1Gi"}, healing={"replaceAfter": after})
     etcd.put("kept", "yes")
-
-
-def member_on(etcd: Etcd, node: str) -> str:
-    return next(name for name, pod in etcd.pods().items() if pod["spec"]["nodeName"] == node)
 
 
 def wait_replaced(etcd: Etcd, member: str, before: dict[str, str]) -> None:
@@ -80,7 +80,7 @@ NodeFault = Callable[[LocalCluster, str], None]
 
 @pytest.mark.parametrize(
     "damage",
-    [LocalCluster.stop_node, pytest.param(LocalCluster.partition, marks=pytest.mark.slow)],
+    [LocalCluster.stop_node, LocalCluster.partition],
     ids=["stopped", "partitioned"],
 )
 def test_member_on_unreachable_node_is_replaced_on_another_node(
@@ -117,11 +117,17 @@ def entry(current: Manifest, member: str) -> Manifest:
     return member_status
 
 
-@pytest.mark.slow
 def test_member_is_kept_if_node_returns_within_grace_period(etcd: Etcd, local: LocalCluster, victim: str) -> None:
     create(etcd, "3m")
     member, before = member_on(etcd, victim), etcd.member_ids()
     local.stop_node(victim)
+    observed = etcd.wait(
+        lambda current: reports_unhealthy(current, member),
+        what=f"{member} is reported as unreachable",
+        timeout=REPORT_TIMEOUT_SECONDS,
+    )
+    assert (observed["status"]["quorum"], observed["status"]["toleratedFailures"]) == ("2/3", 0)
+    assert kube.is_true(observed, "Available")
     observed = etcd.wait(lambda current: "unhealthySince" in entry(current, member), what="counted")
     assert f"will replace {member} unless it recovers by" in condition_of(observed, "Degraded")["message"]
     local.start_node(victim)
@@ -130,11 +136,7 @@ def test_member_is_kept_if_node_returns_within_grace_period(etcd: Etcd, local: L
     assert etcd.member_ids() == before
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("operator", ["lives", "is killed"])
-def test_member_on_deleted_node_is_replaced_immediately(
-    etcd: Etcd, local: LocalCluster, victim: str, operator: str
-) -> None:
+def test_member_on_deleted_node_is_replaced_immediately(etcd: Etcd, local: LocalCluster, victim: str) -> None:
     create(etcd, "Never")
     member, before = member_on(etcd, victim), etcd.member_ids()
     volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
@@ -143,22 +145,6 @@ def test_member_on_deleted_node_is_replaced_immediately(
     etcd.cluster.wait_for_one(lambda node: not kube.is_true(node, "Ready"), "nodes", None, victim, timeout=60)
     etcd.cluster.delete("nodes", None, victim)
     etcd.wait_event("RemovingMember", member, "no longer a node of this Kubernetes cluster", timeout=10)
-    if operator == "is killed":
-        kill_operator(etcd.cluster)
-    wait_replaced(etcd, member, before)
-    check_volume_retained(etcd, volume)
-
-
-@pytest.mark.slow
-def test_replacement_on_another_node_survives_operator_crashes(etcd: Etcd, local: LocalCluster, victim: str) -> None:
-    create(etcd)
-    member, before = member_on(etcd, victim), etcd.member_ids()
-    volume = etcd.claims()[f"data-{member}"]["spec"]["volumeName"]
-    local.stop_node(victim)
-    etcd.wait(lambda current: "unhealthySince" in entry(current, member), what="counted")
-    kill_operator(etcd.cluster)
-    etcd.wait_event("RetainingVolume", volume, timeout=REPLACEMENT_TIMEOUT_SECONDS)
-    kill_operator(etcd.cluster)
     wait_replaced(etcd, member, before)
     check_volume_retained(etcd, volume)
 
@@ -177,13 +163,15 @@ def corrupt_value(etcd: Etcd, local: LocalCluster, member: str) -> None:
     assert result.returncode == 0, result
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures("old_etcd_images")
 @pytest.mark.parametrize(
     ("version", "option"),
-    [(None, "compact-hash-check-time"), ("3.5.35", "experimental-compact-hash-check-time")],
+    [
+        (None, "compact-hash-check-time"),
+        pytest.param("3.5.35", "experimental-compact-hash-check-time", marks=pytest.mark.platform),
+    ],
     ids=["names it", "3.5 reports no member ID"],
 )
+@pytest.mark.usefixtures("old_etcd_images")
 def test_inconsistent_member_is_replaced_and_alarm_disarmed(
     etcd: Etcd, local: LocalCluster, version: str | None, option: str
 ) -> None:
@@ -202,11 +190,7 @@ def test_inconsistent_member_is_replaced_and_alarm_disarmed(
     etcd.put("more", "1")
     etcd.etcdctl("compaction", "3")
     etcd.wait_event("RemovingMember", victim, "Its data differs", timeout=60)
-    if version is None:  # Disarming follows immediately. Killing the operator now could lose the event.
-        etcd.wait_event("DisarmingAlarm", before[victim])
-    kill_operator(etcd.cluster)
-    if version is not None:
-        etcd.wait_event("DisarmingAlarm", "All members have the same data.")
+    etcd.wait_event("DisarmingAlarm", before[victim] if version is None else "All members have the same data.")
     wait_replaced(etcd, victim, before)
     assert len({hash_of(member).hash for member in before}) == 1
     etcd.put("after", "yes")

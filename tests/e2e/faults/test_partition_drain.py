@@ -19,15 +19,17 @@ from e2e.framework.cluster import (
     Manifest,
     condition_of,
     identity,
-    kill_operator,
     reports_unhealthy,
     transfer_leadership,
 )
+from e2e.framework.members import member_on, resize
 from e2e.framework.writers import run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
+#: Time for the status to report a partitioned member, and then its recovery.
+MEMBER_REPORT_TIMEOUT_SECONDS, MEMBER_RETURN_TIMEOUT_SECONDS = 10.0, 30.0
 #: Time for the status to reflect a failure, even if the leading operator is partitioned.
 STATUS_TIMEOUT_SECONDS = 15.0
 #: Time for Kubernetes to detect that a node is unreachable or has returned, on a busy machine.
@@ -105,10 +107,6 @@ def replace_operator(cluster: Cluster, pod: str, *, without: Sequence[str] = ())
         )
 
 
-def member_on(etcd: Etcd, node: str) -> str:
-    return next(name for name, pod in etcd.pods().items() if pod["spec"].get("nodeName") == node)
-
-
 def wait_not_ready(cluster: Cluster, node: str) -> None:
     """Wait until Kubernetes reports the node as not ready."""
     cluster.wait_for_one(
@@ -124,28 +122,28 @@ def check_recovered(etcd: Etcd, before: object) -> None:
     assert etcd.read("kept") == "yes"
 
 
-def create(etcd: Etcd) -> tuple[str, dict[str, str], dict[str, str]]:
-    etcd.create()
-    etcd.put("kept", "yes")
-    return identity(etcd)
-
-
 def is_status_current(observed: Manifest) -> bool:
     """Whether the status describes the current generation."""
     return bool(observed["metadata"]["generation"] == observed["status"].get("observedGeneration"))
 
 
 def test_cluster_stays_available_when_leader_is_partitioned(
-    etcd: Etcd, cluster: Cluster, reachable: LocalCluster
+    shared: Etcd, cluster: Cluster, reachable: LocalCluster
 ) -> None:
-    before = create(etcd)
+    before = identity(shared)
     control_plane, node, _ = (item.name for item in reachable.nodes)
     move_operator_leader(cluster, reachable, control_plane)
-    victim = member_on(etcd, node)
-    transfer_leadership(etcd, victim)
-    with run_writers(etcd) as writers:
+    victim = member_on(shared, node)
+    transfer_leadership(shared, victim)
+    with run_writers(shared) as writers:
         reachable.partition(node)
-        observed = etcd.wait(
+        observed = shared.wait(
+            lambda current: reports_unhealthy(current, victim),
+            what=f"{victim} is reported as unreachable",
+            timeout=MEMBER_REPORT_TIMEOUT_SECONDS,
+        )
+        assert next(member for member in observed["status"]["members"] if member["name"] == victim)["reason"]
+        observed = shared.wait(
             lambda current: (
                 reports_unhealthy(current, victim) and current["status"].get("leader") not in (None, victim)
             ),
@@ -155,25 +153,27 @@ def test_cluster_stays_available_when_leader_is_partitioned(
         assert (observed["status"]["quorum"], observed["status"]["toleratedFailures"]) == ("2/3", 0)
         assert kube.is_true(observed, "Available")
         wait_not_ready(cluster, node)
-        kill_operator(cluster)
-        etcd.patch({"spec": {"healing": {"oldDataRetention": "1h"}}})
-        observed = etcd.wait(is_status_current, what="a status from the new operator process")
+        shared.patch({"spec": {"healing": {"oldDataRetention": "1h"}}})
+        observed = shared.wait(is_status_current, what="a status from after the node became not ready")
         assert reports_unhealthy(observed, victim)
         assert observed["status"]["quorum"] == "2/3"
         reachable.heal(node)
-        check_recovered(etcd, before)
+        shared.wait(environment.is_available, what="healthy again", timeout=MEMBER_RETURN_TIMEOUT_SECONDS)
+        check_recovered(shared, before)
     writers.check()
 
 
-def test_standby_takes_over_when_operator_is_partitioned(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+def test_standby_takes_over_when_operator_is_partitioned(
+    shared: Etcd, cluster: Cluster, reachable: LocalCluster
+) -> None:
     """The standby takes over when the Lease expires. The old leader changes nothing after it reconnects."""
-    before = create(etcd)
+    before = identity(shared)
     _, node, _ = (item.name for item in reachable.nodes)
     move_operator_leader(cluster, reachable, node)
-    victim, old_leader = member_on(etcd, node), environment.leader_pod(cluster)
-    with run_writers(etcd) as writers:
+    victim, old_leader = member_on(shared, node), environment.leader_pod(cluster)
+    with run_writers(shared) as writers:
         reachable.partition(node)
-        observed = etcd.wait(
+        observed = shared.wait(
             lambda current: reports_unhealthy(current, victim),
             what=f"{victim} is reported as unreachable",
             timeout=STATUS_TIMEOUT_SECONDS,
@@ -183,35 +183,34 @@ def test_standby_takes_over_when_operator_is_partitioned(etcd: Etcd, cluster: Cl
         assert environment.leader_pod(cluster) != old_leader
         wait_not_ready(cluster, node)
         reachable.heal(node)
-        check_recovered(etcd, before)
+        check_recovered(shared, before)
     writers.check()
 
 
 def test_majority_partition_reports_quorum_loss_and_recovers(
-    etcd: Etcd, cluster: Cluster, reachable: LocalCluster
+    shared: Etcd, cluster: Cluster, reachable: LocalCluster
 ) -> None:
     """The leading operator is on a partitioned node, and the standby is on the remaining one."""
-    before = create(etcd)
+    before = identity(shared)
     control_plane, *others = (item.name for item in reachable.nodes)
     move_operator_leader(cluster, reachable, others[0], standby_on=control_plane)
-    victims = [member_on(etcd, node) for node in others]
-    with run_writers(etcd) as writers:
+    victims = [member_on(shared, node) for node in others]
+    with run_writers(shared) as writers:
         for node in others:
             reachable.partition(node)
-        etcd.wait(
+        shared.wait(
             lambda current: condition_of(current, "Available").get("status") in ("Unknown", "False"),
             what="the cluster is reported as unavailable",
             timeout=STATUS_TIMEOUT_SECONDS,
         )
         for node in others:
             wait_not_ready(cluster, node)
-        current = etcd.wait_condition("QuorumLost", *victims, timeout=STATUS_TIMEOUT_SECONDS)
+        current = shared.wait_condition("QuorumLost", *victims, timeout=STATUS_TIMEOUT_SECONDS)
         assert "require 2 of 3 voters" in current
-        assert etcd.status()["quorum"] == "0/3"
+        assert shared.status()["quorum"] == "0/3"
         for node in others:
             reachable.heal(node)
-        check_recovered(etcd, before)
-    assert len(writers.acknowledged) > 100
+        check_recovered(shared, before)
     assert not writers.find_lost_keys()
 
 
@@ -255,47 +254,45 @@ class Drain:
         assert self._process.returncode == 0, "".join([*self._output, output])
 
 
-def test_draining_each_node_keeps_quorum(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+def test_draining_each_node_keeps_quorum(shared: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
     """Volumes are node-local, so an evicted member waits for its node. The next drain waits for that member."""
-    before = create(etcd)
-    with run_writers(etcd) as writers:
+    before = identity(shared)
+    with run_writers(shared) as writers:
         drained = ""
         for node in (item.name for item in reachable.nodes):
-            member = member_on(etcd, node)
-            uid = etcd.pods()[member]["metadata"]["uid"]
+            member = member_on(shared, node)
+            uid = shared.pods()[member]["metadata"]["uid"]
             drain = Drain(cluster, node)
             if drained:
                 drain.wait_for("violate the pod's disruption budget")
-                assert etcd.pods()[member]["metadata"]["uid"] == uid, "a second member is down"
+                assert shared.pods()[member]["metadata"]["uid"] == uid, "a second member is down"
                 cluster.kubectl("uncordon", drained)
             drain.finish()
-            if not drained:
-                kill_operator(cluster)
-            wait_unhealthy(etcd, member)
+            wait_unhealthy(shared, member)
             drained = node
         cluster.kubectl("uncordon", drained)
-        check_recovered(etcd, before)
+        check_recovered(shared, before)
     writers.check()
-    assert "QuorumLost" not in etcd.event_reasons()
+    assert "QuorumLost" not in shared.event_reasons()
 
 
-def test_draining_two_of_five_members_keeps_quorum(etcd: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
+def test_draining_two_of_five_members_keeps_quorum(shared: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
     """Both evicted members wait for the node that has their volumes. The other three form a quorum."""
-    etcd.create(members=5)
-    etcd.put("kept", "yes")
-    before = identity(etcd)
-    placement = Counter(pod["spec"]["nodeName"] for pod in etcd.pods().values())
-    (node, shared), *_ = placement.most_common()
-    assert shared == 2
+    resize(shared, 5)
+    shared.delete_events()
+    before = identity(shared)
+    placement = Counter(pod["spec"]["nodeName"] for pod in shared.pods().values())
+    (node, members_on_node), *_ = placement.most_common()
+    assert members_on_node == 2
     cluster.wait_for_one(
-        lambda budget: budget["spec"]["maxUnavailable"] == 2, "poddisruptionbudgets", etcd.namespace, "a"
+        lambda budget: budget["spec"]["maxUnavailable"] == 2, "poddisruptionbudgets", shared.namespace, "a"
     )
-    with run_writers(etcd) as writers:
+    with run_writers(shared) as writers:
         Drain(cluster, node).finish()
-        etcd.wait_status(
+        shared.wait_status(
             lambda current: current["quorum"] == "3/5", what="two members are unavailable", timeout=NODE_TIMEOUT_SECONDS
         )
         cluster.kubectl("uncordon", node)
-        check_recovered(etcd, before)
+        check_recovered(shared, before)
     writers.check()
-    assert "QuorumLost" not in etcd.event_reasons()
+    assert "QuorumLost" not in shared.event_reasons()

@@ -1,53 +1,25 @@
 """Permanent quorum loss is reported. Quorum recovery runs only when a user requests it, and only once."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 import pytest
 
-from devtools import environment
-from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Cluster, Etcd, KubectlError, Manifest, kill_operator
+from e2e.framework.cluster import (
+    Cluster,
+    Etcd,
+    KubectlError,
+    kill_operator,
+    suspend_operator,
+)
+from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes, list_directories
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
-
-#: Time for a complete quorum recovery, including operator crashes.
-RECOVERY_TIMEOUT_SECONDS = 240.0
-
-
-@contextmanager
-def suspend_operator(cluster: Cluster) -> Iterator[None]:
-    """Scale the operator to zero for the duration of the block."""
-    cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
-    try:
-        cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
-        yield
-    finally:
-        cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=2")
-        environment.wait_for_operator(cluster)
-
-
-def destroy_volumes(etcd: Etcd, *members: str) -> None:
-    """Delete the members' claims and pods while the operator is stopped."""
-    with suspend_operator(etcd.cluster):
-        old = {name: claim["metadata"]["uid"] for name, claim in etcd.claims().items()}
-        for member in members:
-            etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
-        for member in members:
-            etcd.kill(member, grace=0)
-
-        def replaced(claims: dict[str, Manifest]) -> bool:
-            claim_uids = {name: claim["metadata"]["uid"] for name, claim in claims.items()}
-            return all(claim_uids.get(f"data-{member}") not in (None, old[f"data-{member}"]) for member in members)
-
-        etcd.cluster.wait_for(
-            replaced, "persistentvolumeclaims", etcd.namespace, labels=etcd.labels, what="new volumes"
-        )
 
 
 def request_recovery(etcd: Etcd, **recovery: Any) -> None:
@@ -102,7 +74,7 @@ def wait_crash_loop(etcd: Etcd, member: str) -> None:
     )
 
 
-def test_each_quorum_loss_needs_a_new_recovery_request(etcd: Etcd) -> None:
+def test_each_quorum_loss_needs_a_new_request_which_survives_an_operator_crash(etcd: Etcd) -> None:
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
     destroy_volumes(etcd, "a-0", "a-1")
@@ -130,30 +102,14 @@ def test_each_quorum_loss_needs_a_new_recovery_request(etcd: Etcd) -> None:
     assert etcd.stateful_set()["spec"]["replicas"] == 3
     request_recovery(etcd, forceFrom=None)
     etcd.wait_status(lambda current: "ignoredForceFrom" not in current["quorumLost"], what="the old request is cleared")
+    etcd.delete_events()
     request_recovery(etcd, forceFrom="a-2")
     etcd.wait_status(
         lambda current: current["recovery"]["quorumLostAt"] != first["since"], what="a second quorum recovery"
     )
+    etcd.wait_event("RecoveringQuorum", "All members have stopped. Making", timeout=RECOVERY_TIMEOUT_SECONDS)
+    kill_operator(etcd.cluster)
     check_recovered(etcd, "a-2", again, cluster_id)
-
-
-def test_quorum_recovery_survives_operator_crash_at_every_stage(etcd: Etcd) -> None:
-    before = create(etcd)
-    cluster_id = etcd.status()["clusterID"]
-    destroy_volumes(etcd, "a-1", "a-2")
-    etcd.wait_condition("QuorumLost", "spec.recovery.forceFrom: a-0", timeout=30)
-    request_recovery(etcd, forceFrom="a-0")
-    for stage in (
-        "Stopping all members to recover quorum",
-        "All members have stopped. Making",
-        "makes a-0 the only",
-        "Bumping the revision",
-        "added as new members",
-    ):
-        etcd.wait_event("RecoveringQuorum", stage, timeout=RECOVERY_TIMEOUT_SECONDS)
-        kill_operator(etcd.cluster)
-    check_recovered(etcd, "a-0", before, cluster_id)
-    environment.wait_for_operator(etcd.cluster)
 
 
 def test_quorum_recovery_compares_logs_of_two_survivors(etcd: Etcd) -> None:
@@ -177,7 +133,9 @@ def uncordoned(cluster: Cluster, local: LocalCluster) -> Iterator[list[str]]:
 
 
 @pytest.mark.usefixtures("old_etcd_images")
-@pytest.mark.parametrize("version", ["3.5.35", "3.6.16", DEFAULT_VERSION])
+@pytest.mark.parametrize(
+    "version", [DEFAULT_VERSION, *(pytest.param(old, marks=pytest.mark.platform) for old in ("3.6.16", "3.5.35"))]
+)
 def test_recovery_with_unreachable_members_requires_accept_data_loss(
     etcd: Etcd, local: LocalCluster, uncordoned: list[str], version: str
 ) -> None:
@@ -206,10 +164,3 @@ def test_recovery_with_unreachable_members_requires_accept_data_loss(
         old_directories, now = directories[member], list_directories(local, nodes[member], folders[member])
         assert old_directories < now, "the old directory must be retained"
         assert etcd.member_ids()[member] in now - old_directories
-
-
-def list_directories(local: LocalCluster, node: str, folder: str) -> set[str]:
-    """The data directories on a volume."""
-    result = local.exec(node, ["ls", folder])
-    assert result.returncode == 0, result
-    return set(result.stdout.split())

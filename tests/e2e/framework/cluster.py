@@ -40,6 +40,7 @@ __all__ = [
     "is_true",
     "kill_operator",
     "reports_unhealthy",
+    "suspend_operator",
     "transfer_leadership",
 ]
 
@@ -183,6 +184,10 @@ class Etcd:
             for event in self.cluster.list("events", self.namespace)
             if event["involvedObject"].get("name") == self.name and event["involvedObject"]["kind"] == "EtcdCluster"
         }
+
+    def delete_events(self) -> None:
+        """Delete the namespace's events, so that later assertions see only new ones."""
+        self.cluster.request("DELETE", kube.path_of("events", self.namespace)).raise_for_status()
 
     def wait_event(self, reason: str, *words: str, timeout: float = 60.0) -> None:
         """Wait for an EtcdCluster event with this reason whose message contains all `words`. Raises Timeout."""
@@ -394,6 +399,18 @@ def kill_operator(cluster: Cluster) -> None:
     """Delete all operator pods without a grace period."""
     for pod in cluster.list("pods", OPERATOR, labels=OPERATOR_PODS):
         cluster.delete("pods", OPERATOR, pod["metadata"]["name"], gracePeriodSeconds=0)
+
+
+@contextmanager
+def suspend_operator(cluster: Cluster) -> Iterator[None]:
+    """Scale the operator to zero for the duration of the block."""
+    cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
+    try:
+        cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
+        yield
+    finally:
+        cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=2")
+        environment.wait_for_operator(cluster)
 
 
 def transfer_leadership(etcd: Etcd, member: str) -> None:

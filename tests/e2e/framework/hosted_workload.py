@@ -24,6 +24,8 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 #: A write that is forwarded to a killed leader is lost, and etcd reports that only after 7 seconds. The writer does not
 #: wait for that error, so that the gap shows how long etcd accepted no new writes.
 WRITE_TIMEOUT_SECONDS = 1.0
+#: Without a pause, the writer saturates two cores and slows the operation under test.
+WRITE_INTERVAL_SECONDS = 0.1
 #: Longest allowed interval between writes. It covers two etcd election timeouts, one lost write, and one more second.
 MAX_WRITE_GAP_SECONDS = 3.0 + WRITE_TIMEOUT_SECONDS
 #: Time for the watch to catch up after the last write. It covers the startup of an API server.
@@ -77,7 +79,7 @@ class Workload:
     def write(self) -> None:
         """Create ConfigMaps, one after the other."""
         number, last = 0, time.monotonic()
-        while not self._stop.is_set():
+        while not self._stop.wait(WRITE_INTERVAL_SECONDS):
             number += 1
             name = f"use-{secrets.token_hex(4)}-{number:05}"
             try:

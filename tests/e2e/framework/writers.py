@@ -9,6 +9,9 @@ from e2e.framework.cluster import Etcd
 #: Longest time without an acknowledged write during a planned operation. It is scaled up on a CPU-starved machine:
 #: with sixty runnable processes on two cores, even the leader's heartbeats arrive a second late.
 MAX_WRITE_GAP_SECONDS = 10.0
+#: Time between writes to one pod. At 0.02 s, the writes took half of a two-core machine from the operation under test.
+WRITE_INTERVAL_SECONDS = 0.1
+MIN_WRITES = 100
 
 
 class Writers(writers.Writers):
@@ -16,7 +19,6 @@ class Writers(writers.Writers):
 
     def check(self) -> None:
         """Assert that no acknowledged write is lost, and that some endpoint always accepted writes."""
-        assert len(self.acknowledged) > 100
         assert not self.find_lost_keys()
         assert self.longest_gap < MAX_WRITE_GAP_SECONDS * self.timeout_factor
 
@@ -33,9 +35,20 @@ class Writers(writers.Writers):
 
 @contextmanager
 def run_writers(etcd: Etcd, *, application: str = "etcd") -> Iterator[Writers]:
-    """Write to all members, or to the proxies (`etcd-proxy`), during the block. Print a summary afterward."""
-    with Writers(cluster=etcd.cluster, namespace=etcd.namespace, name=etcd.name, application=application) as load:
+    """Write to all members, or to the proxies (`etcd-proxy`), during the block. Print a summary afterward.
+
+    The load ends only after more than `MIN_WRITES` acknowledged writes. Raises AssertionError if writes stall before.
+    """
+    with Writers(
+        cluster=etcd.cluster,
+        namespace=etcd.namespace,
+        name=etcd.name,
+        application=application,
+        interval_seconds=WRITE_INTERVAL_SECONDS,
+    ) as load:
         yield load
+        while len(load.acknowledged) <= MIN_WRITES:
+            load.wait_for_write(MAX_WRITE_GAP_SECONDS * etcd.cluster.timeout_factor())
     gaps = ", ".join(f"{member} {gap:.2f} s" for member, gap in sorted(load.longest_gaps.items()))
     print(
         f"{len(load.acknowledged)} writes, longest gap {load.longest_gap:.2f} s (of each: {gaps}), "

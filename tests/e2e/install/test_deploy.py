@@ -8,11 +8,9 @@ import pytest
 from devtools import environment, kube
 from devtools.helm import Helm
 from devtools.project import OPERATOR
-from e2e.framework.cluster import OPERATOR_PODS, Etcd, fresh_namespace
+from e2e.framework.cluster import OPERATOR_PODS, Etcd, fresh_namespace, suspend_operator
 
 pytestmark = pytest.mark.slow
-
-ACCOUNT = f"system:serviceaccount:{OPERATOR}:{OPERATOR}"
 
 
 def rbac_denials(cluster: kube.Cluster, namespace: str = OPERATOR) -> list[str]:
@@ -32,35 +30,10 @@ def test_create_and_delete_cause_no_rbac_denials(etcd: Etcd) -> None:
     assert not rbac_denials(etcd.cluster)
 
 
-@pytest.mark.parametrize(
-    "right",
-    [
-        ("create", "pods", "--subresource=exec"),
-        ("create", "daemonsets"),
-        ("update", "persistentvolumeclaims"),
-        ("delete", "persistentvolumes"),
-        ("delete", "etcdclusters"),
-        ("update", "etcdclusters"),  # Patch is allowed for the finalizer, because RBAC has no narrower permission.
-        ("list", "namespaces"),
-        ("patch", "nodes"),
-        ("create", "clusterroles"),
-        ("create", "serviceaccounts", "--subresource=token"),
-        ("get", "leases"),
-        ("delete", "namespaces"),
-    ],
-    ids=" ".join,
-)
-def test_unneeded_permission_is_denied(cluster: kube.Cluster, right: tuple[str, ...]) -> None:
-    result = cluster.try_kubectl("auth", "can-i", *right, "--as", ACCOUNT, "-n", "default")
-    assert result.stdout.strip() == "no"
-
-
 def test_operator_replicas_run_on_different_nodes(cluster: kube.Cluster) -> None:
     """Recreates both pods first, because an earlier node failure may have put them on the same node."""
-    cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=0")
-    cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
-    cluster.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", "--replicas=2")
-    environment.wait_for_operator(cluster)
+    with suspend_operator(cluster):
+        pass
     pods = cluster.list("pods", OPERATOR, labels=OPERATOR_PODS)
     assert len({pod["spec"]["nodeName"] for pod in pods if kube.is_ready_pod(pod)}) == 2
 
@@ -68,20 +41,13 @@ def test_operator_replicas_run_on_different_nodes(cluster: kube.Cluster) -> None
 @pytest.fixture
 def operator_in_namespace(installed: kube.Cluster, operator_image: str, namespace: str) -> Iterator[str]:
     """A namespaced installation in the test's namespace. The cluster-wide operator is scaled to zero meanwhile."""
-
-    def scale(replicas: int) -> None:
-        installed.kubectl("scale", "-n", OPERATOR, f"deployment/{OPERATOR}", f"--replicas={replicas}")
-
-    scale(0)
-    installed.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
-    try:
-        environment.install(installed, operator_image, manifest_name="install-namespaced.yaml", namespace=namespace)
-        yield namespace
-    finally:
-        installed.kubectl("delete", "deployment", "-n", namespace, OPERATOR, "--wait=false")
-        installed.wait_until_gone("pods", namespace, labels=OPERATOR_PODS)
-        scale(2)
-        environment.wait_for_operator(installed)
+    with suspend_operator(installed):
+        try:
+            environment.install(installed, operator_image, manifest_name="install-namespaced.yaml", namespace=namespace)
+            yield namespace
+        finally:
+            installed.kubectl("delete", "deployment", "-n", namespace, OPERATOR, "--wait=false")
+            installed.wait_until_gone("pods", namespace, labels=OPERATOR_PODS)
 
 
 def test_namespaced_install_needs_only_namespace_permissions(

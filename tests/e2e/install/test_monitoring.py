@@ -1,19 +1,17 @@
-"""The PodMonitors, the dashboard and the alerts, with a real Prometheus."""
+"""The PodMonitors, the dashboard and the alerts, with Prometheus and the Prometheus Operator."""
 
 import json
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from string import Template
 
 import pytest
 
 from devtools.kube import Cluster
-from devtools.project import OPERATOR
 from devtools.s3_server import S3Server
-from e2e.data.test_backup import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
-from e2e.framework.cluster import Etcd
+from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
+from e2e.framework.cluster import Etcd, suspend_operator
 from e2e.framework.prometheus import Prometheus, run_prometheus
 from support.monitoring import FILES
 
@@ -21,21 +19,9 @@ pytestmark = pytest.mark.platform
 
 
 @pytest.fixture
-def prometheus(cluster: Cluster, tmp_path: Path) -> Iterator[Prometheus]:
-    with run_prometheus(cluster, tmp_path) as running:
+def prometheus(cluster: Cluster, namespace: str, tmp_path: Path) -> Iterator[Prometheus]:
+    with run_prometheus(cluster, namespace, tmp_path) as running:
         yield running
-
-
-@contextmanager
-def stopped_operator(cluster: Cluster) -> Iterator[None]:
-    target = ("-n", OPERATOR, f"deployment/{OPERATOR}")
-    replicas = cluster.kubectl("get", *target, "-o=jsonpath={.spec.replicas}")
-    cluster.kubectl("scale", *target, "--replicas=0")
-    try:
-        cluster.wait_until_gone("pods", OPERATOR, labels=f"app.kubernetes.io/name={OPERATOR}")
-        yield
-    finally:
-        cluster.kubectl("scale", *target, f"--replicas={replicas}")
 
 
 def check_dashboard(prometheus: Prometheus, etcd: Etcd) -> None:
@@ -70,7 +56,7 @@ def test_dashboard_has_data_and_quorum_loss_alerts_without_operator(
     assert not prometheus.query(f'count_over_time(ALERTS{{{labels}, alertstate="firing"}}[1h])')
 
     quorum_lost = f'ALERTS{{{labels}, alertname="EtcdQuorumLost", alertstate="firing"}}'
-    with stopped_operator(etcd.cluster):
+    with suspend_operator(etcd.cluster):
         etcd.cluster.kubectl("scale", "-n", etcd.namespace, f"statefulset/{etcd.name}", "--replicas=1")
         prometheus.wait(quorum_lost, timeout=150)
         prometheus.wait('ALERTS{alertname="EtcdOperatorNoLeader"}')

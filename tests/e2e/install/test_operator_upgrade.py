@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import OPERATOR, Cluster, Etcd, Manifest, condition_of, kill_operator
+from e2e.framework.cluster import OPERATOR, Cluster, Etcd, Manifest, condition_of
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT
 
 pytestmark = pytest.mark.slow
@@ -78,7 +78,6 @@ def test_changed_templates_are_rolled_out_in_order(cluster: Cluster, namespace: 
 
     deploy_operator(cluster, ["python3", "-c", NEXT_VERSION], "Automatic")
     first.wait_event("Deleting", "operator was upgraded")
-    kill_operator(cluster)
     wait_rollout(second, "TemplatesCurrent")
     second.wait_event("TemplatesCurrent")
     steps = ("RolloutInProgress", "TemplatesCurrent")

@@ -13,11 +13,9 @@ import pytest
 
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
-from e2e.access import test_proxy as proxy
-from e2e.data import test_backup as backups
-from e2e.data import test_restore as restores
-from e2e.faults import test_membership as membership
+from e2e.framework import backups, proxies
 from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
+from e2e.framework.members import delete_claim_and_pod
 from e2e.framework.node_ports import read_through_node_port
 from etcd_operator.core.kube.pod_security import restricted_container
 from localcluster.cluster import Cluster as LocalCluster
@@ -70,14 +68,14 @@ def etcd(installed: Cluster, operator_image: str) -> Iterator[Etcd]:
         shared = Etcd(cluster=installed, namespace=namespace, name="a")
         shared.create(
             members=1,
-            proxy={**proxy.PROXY, "service": {"type": "NodePort"}},
+            proxy={**proxies.PROXY, "service": {"type": "NodePort"}},
             access={
                 "memberExposure": "NodePort",
                 "metricsFrom": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
             },
         )
-        proxy.wait_service_selects(shared, "etcd-proxy")
-        proxy.wait_proxies(shared, ready=2)
+        proxies.wait_service_selects(shared, "etcd-proxy")
+        proxies.wait_proxies(shared, ready=2)
         shared.put("kept", "yes")
         yield shared
 
@@ -120,8 +118,8 @@ def members(etcd: Etcd) -> list[Manifest]:
 
 def restore_and_check(etcd: Etcd, backup: str) -> None:
     etcd.put("kept", "no")
-    restores.restore(etcd, backup, clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": backup}}})
-    restores.wait_restore_state(etcd, backup, "Completed")
+    backups.restore(etcd, backup, clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": backup}}})
+    backups.wait_restore_state(etcd, backup, "Completed")
     assert etcd.read("kept") == "yes"
 
 
@@ -168,7 +166,7 @@ def test_cluster_is_scaled_up(etcd: Etcd) -> None:
 
 def test_member_with_lost_volume_is_replaced(etcd: Etcd) -> None:
     before, cluster_id = etcd.member_ids(), etcd.status()["clusterID"]
-    membership.delete_claim_and_pod(etcd, "a-1")
+    delete_claim_and_pod(etcd, "a-1")
     etcd.wait_status(
         lambda status: before["a-1"] not in [member.get("id") for member in status["members"]], what="a-1 removed"
     )
@@ -181,7 +179,7 @@ def test_member_with_lost_volume_is_replaced(etcd: Etcd) -> None:
 def test_scraper_reaches_the_metrics_ports(etcd: Etcd) -> None:
     scraper = (etcd.namespace, "prometheus")
     expect_access(etcd, scraper, members(etcd), allowed=[METRICS], denied=[PEER])
-    expect_access(etcd, scraper, list(proxy.proxies(etcd).values()), allowed=[STATS], denied=[])
+    expect_access(etcd, scraper, list(proxies.proxies(etcd).values()), allowed=[STATS], denied=[])
     operators = etcd.cluster.list("pods", OPERATOR, labels=OPERATOR_PODS)
     expect_access(etcd, scraper, operators, allowed=[OPERATOR_METRICS], denied=[])
 
@@ -195,7 +193,7 @@ def test_unrelated_pods_cannot_reach_the_peer_port(etcd: Etcd) -> None:
     unrelated = (etcd.namespace, "unrelated")
     etcd.patch({"spec": {"access": {"from": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}]}}})
     expect_access(etcd, unrelated, members(etcd), allowed=[], denied=[CLIENT])
-    expect_access(etcd, unrelated, list(proxy.proxies(etcd).values()), allowed=[], denied=[CLIENT, STATS])
+    expect_access(etcd, unrelated, list(proxies.proxies(etcd).values()), allowed=[], denied=[CLIENT, STATS])
 
     etcd.patch({"spec": {"access": {"networkPolicy": "Disabled"}}})
     expect_access(etcd, unrelated, members(etcd), allowed=[CLIENT, PEER, METRICS], denied=[])

@@ -8,9 +8,7 @@ import pytest
 
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
-from e2e.access import test_proxy as proxy
-from e2e.data import test_backup as backups
-from e2e.data import test_restore as restores
+from e2e.framework import backups, proxies
 from e2e.framework.cluster import Cluster, Etcd, fresh_namespace
 from e2e.framework.hosted import Binding, HostedApiServer
 from e2e.framework.node_ports import read_through_node_port
@@ -29,9 +27,9 @@ def cluster_options() -> dict[str, Any]:
 def etcd(installed: Cluster) -> Iterator[Etcd]:
     with fresh_namespace(installed) as namespace:
         shared = Etcd(cluster=installed, namespace=namespace, name="a")
-        shared.create(proxy={**proxy.PROXY, "service": {"type": "NodePort"}})
-        proxy.wait_service_selects(shared, "etcd-proxy")
-        proxy.wait_proxies(shared, ready=2)
+        shared.create(proxy={**proxies.PROXY, "service": {"type": "NodePort"}})
+        proxies.wait_service_selects(shared, "etcd-proxy")
+        proxies.wait_proxies(shared, ready=2)
         shared.put("kept", "yes")
         yield shared
 
@@ -43,10 +41,10 @@ def test_members_have_only_ipv6_addresses(etcd: Etcd) -> None:
 
 
 def test_proxies_reach_all_members(etcd: Etcd) -> None:
-    proxy.wait_members(etcd, 3)
-    before = sum(proxy.sessions(etcd))
+    proxies.wait_members(etcd, 3)
+    before = sum(proxies.sessions(etcd))
     assert etcd.read("kept") == "yes"
-    assert sum(proxy.sessions(etcd)) > before
+    assert sum(proxies.sessions(etcd)) > before
 
 
 def test_published_node_ports_serve_clients(etcd: Etcd, local: LocalCluster) -> None:
@@ -66,8 +64,8 @@ def test_backup_is_saved_to_an_ipv6_address_and_restored(etcd: Etcd, s3: S3Serve
     backups.apply_backup(etcd, "manual", backups.s3_store(s3))
     backups.wait_backup_state(etcd, "manual", "Completed")
     etcd.put("kept", "no")
-    restores.restore(etcd, "revert", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "manual"}}})
-    restores.wait_restore_state(etcd, "revert", "Completed")
+    backups.restore(etcd, "revert", clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": "manual"}}})
+    backups.wait_restore_state(etcd, "revert", "Completed")
     assert etcd.read("kept") == "yes"
 
 

@@ -40,12 +40,6 @@ def schedule(name: str = "a", /, **spec: Any) -> Manifest:
     return _object("EtcdBackupSchedule", name, {**CLUSTER_REF, "schedule": "@hourly", "store": STORE, **spec})
 
 
-def migration_binding(**spec: object) -> Manifest:
-    target = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
-    fields = {**CLUSTER_REF, "target": target, "migration": {"name": "m", "stage": "Check"}, **spec}
-    return _object("ApiServerBinding", "a", fields)
-
-
 def restore(name: str = "a", /, **spec: Any) -> Manifest:
     target = {} if "newCluster" in spec else CLUSTER_REF
     return _object("EtcdRestore", name, {**target, "from": LOCATION, **spec})
@@ -109,20 +103,6 @@ CRON_MESSAGE = "must be a cron expression of five fields"
             schedule(store={"s3": {"bucket": "etcd", "endpoint": "http://s3", "caRef": {"name": "ca"}}}),
             "spec.store.s3.caRef",
             "Use an https:// endpoint",
-        ),
-        (
-            _object("ApiServerBinding", "a", {**CLUSTER_REF, "target": {"manual": {}}, "deletionPolicy": "Revert"}),
-            "spec.deletionPolicy",
-            "must be Retain for a manual target",
-        ),
-        (migration_binding(target={"manual": {}}), "spec.migration", "may be set only with spec.target.kubeadm"),
-        (migration_binding(allowHostCluster=True), "spec.migration", "cannot be combined with"),
-        (migration_binding(stackedEtcd="Retire"), "spec.migration", "cannot be combined with"),
-        (migration_binding(migration={"name": "m", "stage": "Standby"}), "spec.migration", "must have fenceID"),
-        (
-            _object("ApiServerBinding", "a", {**CLUSTER_REF, "target": {"manual": {}}, "stackedEtcd": "Retire"}),
-            "spec.stackedEtcd",
-            "may be Retire only with spec.target.kubeadm",
         ),
         (restore("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
     ],

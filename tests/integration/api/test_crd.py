@@ -139,6 +139,8 @@ def test_invalid_sizes_are_rejected_by_apply_patch_and_scale(
     assert_rejected(kubectl.apply(manifest(f"{name}-new", members=members)), "spec.members", message)
     assert_rejected(kubectl.apply(manifest(name, members=members)), "spec.members", message)
     assert_rejected(kubectl.patch(name, {"spec": {"members": members}}), "spec.members", message)
+    replacement = json.dumps([{"op": "replace", "path": "/spec/members", "value": members}])
+    assert_rejected(kubectl("patch", "etcd", name, "--type=json", "--patch", replacement), "spec.members", message)
     if members >= 0:  # kubectl rejects negative replicas on the client side.
         assert_rejected(kubectl("scale", f"etcd/{name}", f"--replicas={members}"), "spec.members", message)
     assert kubectl.read(name)["spec"]["members"] == 3

@@ -118,3 +118,30 @@ def test_shards_can_be_added_and_removed(helm: Helm, kubectl: Kubectl) -> None:
     assert deployments() == [f"deployment.apps/{OPERATOR}"]
     assert not is_allowed("update", f"{OPERATOR}-a")
     assert is_allowed("get", f"{OPERATOR}-a")
+
+
+UNNEEDED_PERMISSIONS = (
+    "create pods --subresource=exec",
+    "create daemonsets",
+    "update persistentvolumeclaims",
+    "delete persistentvolumes",
+    "delete etcdclusters",
+    "update etcdclusters",  # Patch is allowed for the finalizer, because RBAC has no narrower permission.
+    "list namespaces",
+    "patch nodes",
+    "create clusterroles",
+    "create serviceaccounts --subresource=token",
+    "get leases",
+    "delete namespaces",
+)
+
+
+def test_unneeded_permissions_are_denied(helm: Helm, kubectl: Kubectl) -> None:
+    def answer(permission: str) -> str:
+        account = f"system:serviceaccount:{OPERATOR}:{OPERATOR}"
+        return kubectl("auth", "can-i", *permission.split(), f"--as={account}").stdout.strip()
+
+    deploy(helm)
+    kubectl.ok("wait", "--for=condition=Established", "crd/etcdclusters.externaletcd.io")
+    assert answer("patch etcdclusters") == "yes"
+    assert [permission for permission in UNNEEDED_PERMISSIONS if answer(permission) != "no"] == []

@@ -1,0 +1,120 @@
+"""Helpers that take backups and restore them as a user would."""
+
+import json
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+from devtools.s3_server import BUCKET, S3Server
+from e2e.framework.cluster import Etcd, Manifest
+from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+
+#: Time for staging, a restart of all members, and a possible operator crash.
+RESTORE_TIMEOUT_SECONDS = 120.0
+
+
+def apply_backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:
+    """Apply an EtcdBackup."""
+    manifest = {
+        "apiVersion": "externaletcd.io/v1alpha1",
+        "kind": "EtcdBackup",
+        "metadata": {"name": name, "namespace": etcd.namespace},
+        "spec": {"clusterRef": {"name": etcd.name}, "store": store, **spec},
+    }
+    etcd.cluster.apply(manifest)
+
+
+def apply_s3_secrets(etcd: Etcd, s3: S3Server) -> None:
+    """Apply the Secrets with the S3 server's credentials and CA."""
+    for name, content in (("s3", s3.keys), ("s3-ca", {"ca.crt": s3.ca.cert_pem.decode()})):
+        metadata = {"name": name, "namespace": etcd.namespace}
+        etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": content})
+
+
+def s3_store(s3: S3Server, **overrides: Any) -> Manifest:
+    refs = {"credentialsRef": {"name": "s3"}, "caRef": {"name": "s3-ca"}}
+    return {"s3": {"bucket": BUCKET, "prefix": "tenant-a/", "endpoint": s3.url, **refs, **overrides}}
+
+
+def wait_backup_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.0) -> Manifest:
+    """The EtcdBackup's status once it is in that state."""
+    manifest = etcd.cluster.wait_for_one(
+        lambda observed: observed.get("status", {}).get("phase") == state,
+        "etcdbackups",
+        etcd.namespace,
+        name,
+        what=f"backup {name} {state}",
+        timeout=timeout,
+    )
+    status: Manifest = manifest["status"]
+    return status
+
+
+def stored_files(s3: S3Server) -> dict[str, Path]:
+    return {path.name: path for path in (s3.data / BUCKET).rglob("*") if path.is_file()}
+
+
+def store_of(etcd: Etcd, s3: S3Server) -> Manifest:
+    """Return a store with a separate prefix for this namespace, because backup names must be unique within a prefix."""
+    return s3_store(s3, prefix=f"{etcd.namespace}/")
+
+
+def restore(etcd: Etcd, name: str, **spec: Any) -> None:
+    """Apply an EtcdRestore."""
+    head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdRestore"}
+    etcd.cluster.apply({**head, "metadata": {"name": name, "namespace": etcd.namespace}, "spec": spec})
+
+
+def wait_restore_state(etcd: Etcd, name: str, state: str) -> Manifest:
+    """The EtcdRestore's status once it is in that state."""
+    manifest = etcd.cluster.wait_for_one(
+        lambda observed: observed.get("status", {}).get("phase") == state,
+        "etcdrestores",
+        etcd.namespace,
+        name,
+        what=f"EtcdRestore {name} {state}",
+        timeout=RESTORE_TIMEOUT_SECONDS,
+    )
+    status: Manifest = manifest["status"]
+    return status
+
+
+def send_request(etcd: Etcd, request: str, **more: Any) -> None:
+    """Set the restore annotation on the EtcdCluster, as an EtcdRestore would."""
+    text = json.dumps({"id": request, **more})
+    etcd.patch({"metadata": {"annotations": {RESTORE_ANNOTATION: text}}})
+
+
+def wait_restore(etcd: Etcd, state: str) -> Manifest:
+    current = etcd.wait_status(
+        lambda status: status.get("restore", {}).get("phase") == state,
+        what=f"restore {state}",
+        timeout=RESTORE_TIMEOUT_SECONDS,
+    )
+    restore_status: Manifest = current["restore"]
+    return restore_status
+
+
+def client_settings(etcd: Etcd) -> dict[str, str]:
+    """Return the Service IPs and the client Secret's data, by name."""
+    addresses = {
+        item["metadata"]["name"]: item["spec"]["clusterIP"]
+        for item in etcd.cluster.list("services", etcd.namespace, labels=etcd.labels)
+    }
+    return {**addresses, **{name: value.hex() for name, value in etcd.secret("client").items()}}
+
+
+def back_up_greeting(etcd: Etcd, s3: S3Server) -> str:
+    """Back up the key `greeting` with the value `old`, and then set it to `new`. Return the backup's unique name."""
+    name = f"old-{uuid4().hex[:6]}"
+    apply_s3_secrets(etcd, s3)
+    etcd.put("greeting", "old")
+    apply_backup(etcd, name, store_of(etcd, s3))
+    wait_backup_state(etcd, name, "Completed", timeout=90)
+    etcd.put("greeting", "new")
+    return name
+
+
+def location_of(etcd: Etcd, s3: S3Server, backup: str) -> Manifest:
+    """Refer to a backup by location only, so that its metadata is unknown until the download."""
+    return {"location": {"store": store_of(etcd, s3), "name": backup}}

@@ -1,0 +1,62 @@
+"""Tests the validation of the ApiServerBinding CRD on a real API server."""
+
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from integration.kubectl import Kubectl, assert_rejected
+
+Manifest = dict[str, Any]
+ONE_TARGET_MESSAGE = "exactly one of deployment, statefulSet, kubeadm or manual"
+KUBEADM = {"kubeconfigRef": {"name": "admin"}}
+MIGRATING = {"target": {"kubeadm": KUBEADM}, "migration": {"name": "m", "stage": "Check"}}
+
+
+@pytest.fixture(scope="module")
+def kubectl(admin_kubeconfig: Path, crds: None) -> Kubectl:
+    """Return an administrator's kubectl for a new namespace."""
+    tool = Kubectl(admin_kubeconfig, f"bindings-{uuid4().hex[:8]}")
+    tool.ok("create", "namespace", tool.namespace)
+    return tool
+
+
+def binding(name: str, /, **spec: Any) -> Manifest:
+    defaults = {"clusterRef": {"name": "a"}, "target": {"deployment": {"name": "kube-apiserver"}}}
+    head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "ApiServerBinding"}
+    return {**head, "metadata": {"name": name}, "spec": defaults | spec}
+
+
+@pytest.mark.parametrize(
+    ("spec", "field", "message"),
+    [
+        ({"target": {}}, "spec.target", ONE_TARGET_MESSAGE),
+        ({"target": {"manual": {}, "deployment": {"name": "x"}}}, "spec.target", ONE_TARGET_MESSAGE),
+        (
+            {"target": {"kubeadm": {**KUBEADM, "readyTimeout": "5s"}}},
+            "spec.target.kubeadm.readyTimeout",
+            "a duration between 30s and 1h",
+        ),
+        ({"prefix": "registry"}, "spec.prefix", "Invalid value"),
+        ({"prefix": "/x/../registry"}, "spec.prefix", "Invalid value"),
+        ({"endpoints": "All"}, "spec.endpoints", "supported values"),
+        ({"target": {"manual": {}}, "deletionPolicy": "Revert"}, "spec.deletionPolicy", "must be Retain for a manual"),
+        ({"target": {"manual": {}}, "stackedEtcd": "Retire"}, "spec.stackedEtcd", "only with spec.target.kubeadm"),
+        (MIGRATING | {"target": {"manual": {}}}, "spec.migration", "may be set only with spec.target.kubeadm"),
+        (MIGRATING | {"allowHostCluster": True}, "spec.migration", "cannot be combined with"),
+        (MIGRATING | {"stackedEtcd": "Retire"}, "spec.migration", "cannot be combined with"),
+        (MIGRATING | {"migration": {"name": "m", "stage": "Standby"}}, "spec.migration", "must have fenceID"),
+    ],
+)
+def test_invalid_spec_is_rejected(kubectl: Kubectl, spec: Manifest, field: str, message: str) -> None:
+    assert_rejected(kubectl.apply(binding("invalid", **spec)), field, message)
+
+
+@pytest.mark.parametrize("spec", [{"prefix": "/b"}, {"clusterRef": {"name": "b"}}, {"target": {"manual": {}}}])
+def test_prefix_cluster_and_target_are_immutable(kubectl: Kubectl, spec: Manifest) -> None:
+    kubectl.ok("apply", "-f", "-", stdin=binding("a"))
+    (field,) = spec
+    result = kubectl.apply(binding("a", **spec))
+    kubectl.ok("delete", "apiserverbinding", "a", "--wait=false")
+    assert_rejected(result, f"spec.{field}", "delete this ApiServerBinding and create another")
