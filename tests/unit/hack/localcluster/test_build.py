@@ -170,7 +170,7 @@ def test_go_is_installed_only_if_path_has_no_suitable_version(
     (tmp_path / "go").touch(mode=0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
 
-    def install(target: Path, progress: Progress) -> None:
+    def install(version: str, target: Path, progress: Progress) -> None:
         (target / "go/bin").mkdir(parents=True)
         (target / "go/bin/go").touch()
 
