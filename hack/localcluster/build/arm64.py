@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
 from localcluster import versions
 from localcluster.build import debian
-from localcluster.build.cache import digest, entry, log_file, run
+from localcluster.build.cache import PIP_INSTALL, digest, entry, log_file, run
 from localcluster.build.operatorimage import BASE_PACKAGES, ROOT
 from localcluster.progress import Progress
 
@@ -36,10 +35,10 @@ def python_command(progress: Progress) -> list[str | Path]:
             run(["tar", "-x", "-f", archive, "-C", root, "--exclude=./dev"], log=log_file("arm64-root"))
             archive.unlink()
             python = (root / "usr/bin/python3").resolve().name.removeprefix("python")
-            pip = [sys.executable, "-m", "pip", "install", "--disable-pip-version-check", "--no-input", "--no-compile"]
             wheels = ["--only-binary=:all:", "--no-deps", f"--python-version={python}", *WHEEL_PLATFORMS]
             packages = root / "usr/lib/python3/dist-packages"
-            run([*pip, *wheels, "--require-hashes", "-r", requirements, "--target", packages], log=log_file("arm64"))
+            pinned = ["--require-hashes", "-r", str(requirements)]
+            run([*PIP_INSTALL, *wheels, *pinned, "--target", packages], log=log_file("arm64"))
 
     folder = entry("arm64-python", digest(requirements, versions.OPERATOR_BASE_SUITE, *BASE_PACKAGES), install)
     return [folder / "qemu/usr/bin/qemu-aarch64-static", "-L", folder / "root", folder / "root/usr/bin/python3"]

@@ -11,6 +11,7 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,6 +24,9 @@ UNUSED_FOR = 14 * 24 * 3600.0
 
 #: How many lines of a failed program's log go into the error message.
 TAIL_LINES = 20
+
+#: The start of a command that installs Python packages into a cache entry.
+PIP_INSTALL = (sys.executable, "-m", "pip", "install", "--disable-pip-version-check", "--no-input", "--no-compile")
 
 
 class BuildError(ClusterError):

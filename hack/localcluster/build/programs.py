@@ -8,7 +8,7 @@ from pathlib import Path
 
 from localcluster import versions
 from localcluster.build import conda, debian, gobuild
-from localcluster.build.cache import digest, entry, log_file, run
+from localcluster.build.cache import PIP_INSTALL, digest, entry, log_file, run
 from localcluster.progress import Progress
 
 CONTAINERD_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "ctr")
@@ -92,8 +92,7 @@ def patroni(progress: Progress) -> Path:
 
     def install(target: Path) -> None:
         with progress.step(f"Installing Patroni {versions.PATRONI} from PyPI", estimate=20):
-            pip = [sys.executable, "-m", "pip", "install", "--disable-pip-version-check", "--no-input", "--no-compile"]
-            run([*pip, "--target", target, requirement], log=log_file("patroni"))
+            run([*PIP_INSTALL, "--target", target, requirement], log=log_file("patroni"))
 
     return entry("patroni", digest(requirement, sys.version), install)
 
