@@ -21,14 +21,7 @@ def resource(etcd: Etcd, kind: str, **spec: object) -> Manifest:
 
 
 def wait_phase(etcd: Etcd, plural: str, phase: str) -> None:
-    etcd.cluster.wait_for_one(
-        lambda observed: observed.get("status", {}).get("phase") == phase,
-        plural,
-        etcd.namespace,
-        etcd.name,
-        what=f"{plural} in the phase {phase}",
-        timeout=120,
-    )
+    etcd.wait_phase(plural, etcd.name, phase, timeout=120)
 
 
 def test_cluster_hibernates_only_if_forced_and_resumes_with_its_data(etcd: Etcd) -> None:

@@ -182,13 +182,7 @@ def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd,
         informer.wait(lambda names: not names, timeout=60)
 
         restore(etcd, last, clusterRef={"name": "a"}, **{"from": {"backupRef": {"name": last}}})
-        target = ("etcdrestores", etcd.namespace, last)
-        etcd.cluster.wait_for_one(
-            lambda observed: observed.get("status", {}).get("phase") == "Completed",
-            *target,
-            what="restored",
-            timeout=240,
-        )
+        etcd.wait_phase("etcdrestores", last, "Completed", timeout=240)
         informer.wait(lambda names: names == everything, timeout=60)
 
         # The controllers must also have picked up the restored state, so they react to new objects.

@@ -38,16 +38,7 @@ def s3_store(s3: S3Server, **overrides: Any) -> Manifest:
 
 def wait_backup_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.0) -> Manifest:
     """The EtcdBackup's status once it is in that state."""
-    manifest = etcd.cluster.wait_for_one(
-        lambda observed: observed.get("status", {}).get("phase") == state,
-        "etcdbackups",
-        etcd.namespace,
-        name,
-        what=f"backup {name} {state}",
-        timeout=timeout,
-    )
-    status: Manifest = manifest["status"]
-    return status
+    return etcd.wait_phase("etcdbackups", name, state, timeout=timeout)
 
 
 def stored_files(s3: S3Server) -> dict[str, Path]:
@@ -67,16 +58,7 @@ def restore(etcd: Etcd, name: str, **spec: Any) -> None:
 
 def wait_restore_state(etcd: Etcd, name: str, state: str) -> Manifest:
     """The EtcdRestore's status once it is in that state."""
-    manifest = etcd.cluster.wait_for_one(
-        lambda observed: observed.get("status", {}).get("phase") == state,
-        "etcdrestores",
-        etcd.namespace,
-        name,
-        what=f"EtcdRestore {name} {state}",
-        timeout=RESTORE_TIMEOUT_SECONDS,
-    )
-    status: Manifest = manifest["status"]
-    return status
+    return etcd.wait_phase("etcdrestores", name, state, timeout=RESTORE_TIMEOUT_SECONDS)
 
 
 def send_request(etcd: Etcd, request: str, **more: Any) -> None:

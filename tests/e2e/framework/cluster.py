@@ -141,6 +141,19 @@ class Etcd:
         status: Manifest = manifest["status"]
         return status
 
+    def wait_phase(self, plural: str, name: str, phase: str, *, timeout: float) -> Manifest:
+        """Wait until an object in this namespace has the phase, and return its status. Raises Timeout."""
+        manifest = self.cluster.wait_for_one(
+            lambda observed: observed.get("status", {}).get("phase") == phase,
+            plural,
+            self.namespace,
+            name,
+            what=f"{plural}/{name} in the phase {phase}",
+            timeout=timeout,
+        )
+        status: Manifest = manifest["status"]
+        return status
+
     def wait_available(self, *, timeout: float = AVAILABLE_TIMEOUT_SECONDS) -> Manifest:
         """Return the EtcdCluster once all members are healthy and the client Secret is published."""
         manifest = self.wait(environment.is_available, what=f"{self.name} available", timeout=timeout)

@@ -3,9 +3,7 @@
 import json
 from collections.abc import Iterator
 from datetime import timedelta
-from pathlib import Path
 from typing import Any
-from uuid import uuid4
 
 import pytest
 
@@ -20,14 +18,6 @@ Manifest = dict[str, Any]
 STORE = {"s3": {"bucket": "etcd", "prefix": "a/"}}
 LOCATION = {"location": {"store": STORE, "name": "a-20261121-0900"}}
 CLUSTER_REF = {"clusterRef": {"name": "a"}}
-
-
-@pytest.fixture(scope="module")
-def kubectl(admin_kubeconfig: Path, crds: None) -> Kubectl:
-    """Return an administrator's kubectl for a new namespace."""
-    tool = Kubectl(admin_kubeconfig, f"kinds-{uuid4().hex[:8]}")
-    tool.ok("create", "namespace", tool.namespace)
-    return tool
 
 
 @pytest.fixture(autouse=True)

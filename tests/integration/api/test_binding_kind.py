@@ -1,8 +1,6 @@
 """Tests the validation of the ApiServerBinding CRD on a real API server."""
 
-from pathlib import Path
 from typing import Any
-from uuid import uuid4
 
 import pytest
 
@@ -12,14 +10,6 @@ Manifest = dict[str, Any]
 ONE_TARGET_MESSAGE = "exactly one of deployment, statefulSet, kubeadm or manual"
 KUBEADM = {"kubeconfigRef": {"name": "admin"}}
 MIGRATING = {"target": {"kubeadm": KUBEADM}, "migration": {"name": "m", "stage": "Check"}}
-
-
-@pytest.fixture(scope="module")
-def kubectl(admin_kubeconfig: Path, crds: None) -> Kubectl:
-    """Return an administrator's kubectl for a new namespace."""
-    tool = Kubectl(admin_kubeconfig, f"bindings-{uuid4().hex[:8]}")
-    tool.ok("create", "namespace", tool.namespace)
-    return tool
 
 
 def binding(name: str, /, **spec: Any) -> Manifest:

@@ -1,7 +1,6 @@
 """Tests validation of EtcdMigration, including the messages, on a real API server."""
 
 import json
-from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
@@ -13,14 +12,6 @@ Manifest = dict[str, Any]
 SOURCE = {"endpoints": ["https://192.0.2.1:2379"], "tlsRef": {"name": "old"}}
 KUBEADM = {"kubeconfigRef": {"name": "guest"}}
 OTHER_SOURCE = {"source": {"endpoints": ["https://192.0.2.2:2379"]}}
-
-
-@pytest.fixture(scope="module")
-def kubectl(admin_kubeconfig: Path, crds: None) -> Kubectl:
-    """Return an administrator's kubectl for a new namespace."""
-    tool = Kubectl(admin_kubeconfig, f"migration-{uuid4().hex[:8]}")
-    tool.ok("create", "namespace", tool.namespace)
-    return tool
 
 
 def migration(name: str = "a", /, **spec: Any) -> Manifest:
