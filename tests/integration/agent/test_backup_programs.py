@@ -260,6 +260,7 @@ async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: BackupHarnes
         await bench.etcd.members[name].stop()
     done = (await run("save", environ, bench.folder / "save.json")).done
     assert (done["member"], done["confirmed"], done["keys"]) == ("m2", False, 5)
+    assert done["key_ages"]["keys"] == 5
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
 KEYS_PER_PAGE = 16
 #: For each page, etcd counts all keys in the requested range, which delays writes. Larger clusters are sampled.
 MAX_PAGES = 256
-LIST_TIMEOUT_SECONDS = 30.0
+LIST_TIMEOUT_SECONDS = 120.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -78,25 +78,28 @@ async def find_source(
         source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
-    return replace(source, read_key_ages=partial(read_key_ages, client, members[name])) if source.confirmed else source
+    return replace(source, read_key_ages=partial(read_key_ages, client, members[name]))
 
 
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint) -> KeyAges | None:
-    """Return the ages of the present keys, or None if they cannot be read soon. The backup is valid without them."""
+    """Return the ages of the member's keys, or None if they cannot be read soon. The member needs no quorum.
+
+    A backup without ages can be restored, but it pauses retention.
+    """
     try:
         async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
-            keys, _ = await client.count(endpoint)
+            keys, _ = await client.count(endpoint, serializable=True)
             sampled = keys > MAX_PAGES * KEYS_PER_PAGE
             # With `keys_only`, etcd 3.7 omits the leases. To sort by age, etcd would load all values at once.
             if sampled:
                 pages = sample_pages(client, endpoint, max_pages=MAX_PAGES, max_keys=KEYS_PER_PAGE)
             else:
-                pages = read_pages(client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE)
+                pages = read_pages(
+                    client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE, serializable=True
+                )
             create_revisions = [pair.create_revision async for page in pages for pair in page.pairs if not pair.lease]
     except (EtcdError, TimeoutError) as error:
         print(f"Cannot read the ages of the keys: {error!r}", flush=True)
-        return None
-    if sampled and not create_revisions:
         return None
     return KeyAges.of(create_revisions, sampled=sampled)
 

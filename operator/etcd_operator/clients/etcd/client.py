@@ -396,10 +396,13 @@ class EtcdClient:
         limit: int,
         revision: int = 0,
         keys_only: bool = False,
+        serializable: bool = False,
         timeout: float = 10.0,
     ) -> Page:
-        """Read up to `limit` keys in [start, end) at `revision` (0 for the latest). The read is linearizable."""
-        request = rpc.RangeRequest(key=start, range_end=end, limit=limit, revision=revision, keys_only=keys_only)
+        """Read up to `limit` keys in [start, end) at `revision` (0 for the latest), by default linearizably."""
+        request = rpc.RangeRequest(
+            key=start, range_end=end, limit=limit, revision=revision, keys_only=keys_only, serializable=serializable
+        )
         max_bytes = self._max_value_bytes if limit == 1 else limits.MAX_DATA_BYTES
         content = await self._exchange((endpoint, max_bytes), "KV", "Range", request, timeout)
         limits.check_key_count(content, limit)

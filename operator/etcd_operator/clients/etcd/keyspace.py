@@ -148,6 +148,7 @@ async def read_pages(
     revision: int | None = None,
     max_keys: int = KEYS_PER_PAGE,
     keys_only: bool = False,
+    serializable: bool = False,
 ) -> AsyncIterator[Page]:
     """Yield the keys in [start, end) in at least one page. The page size adapts to the values. Raises `EtcdError`.
 
@@ -158,7 +159,15 @@ async def read_pages(
     cursor, limit = start, min(KEYS_PER_PAGE, max_keys)
     while True:
         try:
-            page = await etcd.range(endpoint, cursor, end, limit=limit, revision=revision or 0, keys_only=keys_only)
+            page = await etcd.range(
+                endpoint,
+                cursor,
+                end,
+                limit=limit,
+                revision=revision or 0,
+                keys_only=keys_only,
+                serializable=serializable,
+            )
         except EtcdError as error:
             if limit == 1 or error.kind in CONNECTION_ERROR_KINDS:
                 raise
@@ -178,17 +187,17 @@ async def read_pages(
 
 
 async def sample_pages(etcd: EtcdClient, endpoint: Endpoint, *, max_pages: int, max_keys: int) -> AsyncIterator[Page]:
-    """Yield pages from all parts of the keyspace, at the latest revision, and no key twice. Raises `EtcdError`.
+    """Yield pages from all parts of the member's keyspace, with serializable reads, and no key twice.
 
     After each page, the rest of its range is split where a prefix of the last key ends. Ranges with shorter prefixes
-    are read first, so a prefix with many keys does not crowd out the others.
+    are read first, so a prefix with many keys does not crowd out the others. Raises `EtcdError`.
     """
     ranges = [(0, b"\0", b"\0")]  # The prefix length, the start and the end. For etcd, the end "\0" is unbounded.
     for _ in range(max_pages):
         if not ranges:
             return
         _length, start, end = heapq.heappop(ranges)
-        page = await anext(read_pages(etcd, endpoint, start, end, revision=0, max_keys=max_keys))
+        page = await anext(read_pages(etcd, endpoint, start, end, revision=0, max_keys=max_keys, serializable=True))
         yield page
         if page.more and page.pairs:
             for rest in _split_after(page.pairs[-1].key, end):

@@ -33,5 +33,6 @@ class KeyAges:
     def max_keys_from(self, revision: int) -> int | None:
         """Return how many of the keys can at most have existed at `revision`, or None if no limit is known."""
         ranked = zip(RANKS, self.oldest_revisions, strict=False)
-        total = None if self.sampled else self.keys
+        # The sizes of samples vary, so only a sample with hardly any keys shows that the others are gone.
+        total = None if self.sampled and self.keys >= RANKS[-1] else self.keys
         return next((rank - 1 for rank, created in ranked if created > revision), total)

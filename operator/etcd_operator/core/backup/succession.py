@@ -1,8 +1,9 @@
 """Decides whether the latest backup of an EtcdCluster can stand in for the earlier ones.
 
 It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or if most
-keys were deleted or replaced in between. The earlier backups are then *held*: retention pauses, and no restore picks a
-backup by default. The user ends this by accepting a later backup, which the comparison then starts from.
+keys were deleted or replaced in between. A backup without key ages cannot rule that out. The earlier backups are then
+*held*: retention pauses, and no restore picks a backup by default. The user ends this by accepting a later backup,
+which the comparison then starts from.
 """
 
 from collections.abc import Iterable, Sequence
@@ -25,7 +26,10 @@ COLLAPSE_FRACTION = 0.5
 #: A key count above this fraction of an earlier one is ordinary turnover.
 TURNOVER_FRACTION = 0.9
 #: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
-HOLD_EXPLANATION = "The data is unrelated, or most keys without a lease were deleted or replaced."
+HOLD_EXPLANATION = (
+    "The data is unrelated, most keys without a lease were deleted or replaced, or the latest backup could not read "
+    "the ages of its keys."
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,7 +98,7 @@ class Succession:
 
     #: The best of the held backups for each etcd cluster ID, oldest first. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
-    #: Names of backups that lack data which the latest one has again. They must not cause others to expire.
+    #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
     #: Names of backups that later comparisons depend on. They must not expire.
     references: frozenset[str] = frozenset()
@@ -112,13 +116,9 @@ def compare_backups(backups: Sequence[Contents]) -> Succession:
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
-    # The ages of later backups are unknown, so they may lack its keys.
-    last_measured = _last_measured(series, related_ids)
-    if last_measured is not latest:
-        references.add(last_measured.name)
     deficient = _find_deficient(series, related_ids)
     return Succession(
-        held=_best_by_cluster_id(_find_held(series, related_ids, last_measured), deficient),
+        held=_best_by_cluster_id(_find_held(series, related_ids), deficient),
         deficient=deficient,
         references=frozenset(references),
     )
@@ -143,26 +143,22 @@ def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
     return frozenset(related)
 
 
-def _last_measured(series: Sequence[Contents], related_ids: frozenset[str]) -> Contents:
-    """Return the last related backup whose key ages are known, or else the last backup."""
-    measured = (backup for backup in reversed(series) if backup.key_ages and backup.cluster_id in related_ids)
-    return next(measured, series[-1])
-
-
-def _find_held(series: Sequence[Contents], related_ids: frozenset[str], last_measured: Contents) -> list[Contents]:
+def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[Contents]:
     """Return the backups whose data the last one may lack, oldest first.
 
     A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
     if it goes back to before the collapse was seen, and brings nearly all keys back.
     """
     history = frozenset(entry for backup in series for entry in backup.history)
-    held, smallest_later, smallest_since_restore = [], series[-1], series[-1]
+    latest = series[-1]
+    held, smallest_later, smallest_since_restore = [], latest, latest
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
         is_still_collapsed = has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)
-        is_replaced = backup.cluster_id in related_ids and last_measured.has_replaced_keys(backup)
-        if is_unrelated or is_still_collapsed or is_replaced:
+        is_replaced = backup.cluster_id in related_ids and latest.has_replaced_keys(backup)
+        may_be_replaced = latest.key_ages is None and backup is not latest and backup.keys != 0
+        if is_unrelated or is_still_collapsed or is_replaced or may_be_replaced:
             held.append(backup)
         if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
@@ -175,7 +171,9 @@ def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> 
     names, largest_earlier, last_complete = set(), series[0], series[0]
     for backup in series:
         has_collapsed = backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION)
-        if backup.cluster_id not in related_ids or has_collapsed or backup.has_replaced_keys(last_complete):
+        is_unchecked = backup.key_ages is None and not backup.is_accepted
+        may_have_replaced_keys = is_unchecked or backup.has_replaced_keys(last_complete)
+        if backup.cluster_id not in related_ids or has_collapsed or may_have_replaced_keys:
             names.add(backup.name)
         else:
             last_complete = backup

@@ -356,6 +356,26 @@ def test_backups_after_all_keys_were_deleted_expire_nothing(world: Simulation, n
     assert real < set(world.bucket.backups)
 
 
+@pytest.mark.parametrize("is_refilled", [True, False])
+def test_backups_expire_nothing_until_the_key_ages_are_known(world: Simulation, is_refilled: bool) -> None:
+    start_cluster(world)
+    world.jobs.key_reads_time_out = True
+    world.user.fill("a", 200)
+    world.user.schedule("a", keep_last=1)
+    world.wait_for_scheduled_backups(1)
+    real = set(world.bucket.backups)
+    if is_refilled:
+        world.user.delete_all_keys("a")
+        world.user.fill("a", 200)
+    world.wait_for_scheduled_backups(2)
+    assert real < set(world.bucket.backups)
+    assert "could not read the ages" in world.status(SCHEDULE, "a-auto")["message"]
+
+    world.jobs.key_reads_time_out = False
+    world.wait_for_scheduled_backups(2)
+    assert (real < set(world.bucket.backups)) == is_refilled
+
+
 def restore_from_schedule(world: Simulation, name: str, source: Manifest | None = None) -> None:
     world.user.restore(name, source or {"scheduleRef": {"name": "a-auto"}})
     world.settle()

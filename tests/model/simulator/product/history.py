@@ -11,6 +11,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from itertools import permutations
 
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from model.simulator.product.api_servers import GitConfig
 from model.simulator.product.mishaps import MISHAPS
@@ -29,6 +30,11 @@ _GIT_CONFIGS: tuple[GitConfig, ...] = ("no etcd", "no etcd", "old etcd", "old et
 #: Consecutive seeds go through all ordered pairs, so that none is rare by chance.
 _PAIRS = random.Random(0).sample(list(permutations(OPERATIONS, 2)), len(OPERATIONS) * (len(OPERATIONS) - 1))
 
+
+def _key_ages(scene: Scene) -> list[KeyAges | None]:
+    return [backup.manifest.key_ages for backup in scene.world.bucket.history]
+
+
 #: States that show that a feature took effect, apart from the operations.
 FEATURES: dict[str, Callable[[Scene], object]] = {
     "a Bound binding": lambda scene: scene.names("ApiServerBinding", "Bound"),
@@ -39,6 +45,8 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "an issuer": lambda scene: scene.spec.tls.client.mode == "Issuer" and scene.status.get("phase") == "Ready",
     "a hibernated cluster": lambda scene: scene.status.get("phase") == "Hibernated",
     "an encrypted backup": lambda scene: any(item.manifest.recipients for item in scene.world.bucket.history),
+    "sampled key ages": lambda scene: any(ages and ages.sampled for ages in _key_ages(scene)),
+    "unknown key ages": lambda scene: scene.world.jobs.key_reads_time_out and None in _key_ages(scene),
     "a deleted stored backup": lambda scene: len(scene.world.bucket.history) > len(scene.world.bucket.backups),
     "a completed restore": lambda scene: scene.names("EtcdRestore", "Completed"),
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
@@ -90,6 +98,7 @@ class History:
     def run(self, first_pair: tuple[str, ...]) -> None:
         for api_server in self._world.api_servers.values():
             api_server.git_config = self._random.choice(_GIT_CONFIGS)
+        self._world.jobs.key_reads_time_out = self._random.random() < 0.15
         others = [name for name in OPERATIONS if name != "migration"]
         pairs = [
             list(first_pair),

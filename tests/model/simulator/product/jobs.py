@@ -1,17 +1,18 @@
 """A simulated Job controller, and the pods that save and delete backups.
 
-The pods run the agent's real `save` and `remove`. Only the snapshot stream and the clock are replaced.
+The pods run the agent's real `save` and `remove`. Only etcd's responses and the clock are replaced.
 """
 
 import asyncio
 import json
 from collections.abc import AsyncGenerator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stdout
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
 
-from etcd_operator.agent.backup import save
+from etcd_operator.agent.backup import save, source
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
@@ -20,7 +21,8 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
@@ -33,6 +35,30 @@ from model.simulator.store import Store
 from support.helpers import agent_error, agent_result
 from support.manifests import is_terminating
 
+#: Replaces the agent's limit, so that it samples a cluster of more than 128 keys.
+MAX_PAGES = 8
+
+
+class KeyReader:
+    """Answers the requests for the key ages in place of an `EtcdClient`. `create_revisions` is indexed by key."""
+
+    def __init__(self, create_revisions: Mapping[bytes, int], revision: int, *, times_out: bool) -> None:
+        self._pairs = [
+            KeyValue(key=key, value=b"", lease=0, create_revision=created, mod_revision=created, version=1)
+            for key, created in sorted(create_revisions.items())
+        ]
+        self._revision = revision
+        self._times_out = times_out
+
+    async def count(self, endpoint: Endpoint, **_: Any) -> tuple[int, int]:
+        return len(self._pairs), self._revision
+
+    async def range(self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, **_: Any) -> Page:
+        if self._times_out:
+            raise EtcdError(ErrorKind.TIMEOUT, "context deadline exceeded")
+        pairs = [pair for pair in self._pairs if start <= pair.key and (end == b"\0" or pair.key < end)]
+        return Page(pairs=tuple(pairs[:limit]), more=len(pairs) > limit, revision=self._revision)
+
 
 class Jobs:
     """Runs every Job. A pod starts in one pass and finishes in the next."""
@@ -43,6 +69,8 @@ class Jobs:
         self._bucket = bucket
         #: Whether running pods make no progress.
         self.hang = False
+        #: Whether etcd sends snapshots, but is too slow to list its keys.
+        self.key_reads_time_out = False
         #: The create revision by `put` entry. A restored key keeps the one from the snapshot that first had it.
         self._create_revisions: dict[str, int] = {}
 
@@ -136,8 +164,11 @@ class Jobs:
         for revision, (_term, entry) in enumerate(data.log[: data.commit], data.revision_offset + 1):
             self._create_revisions.setdefault(entry, revision)
 
-        async def read_key_ages() -> KeyAges:
-            return KeyAges.of([self._create_revisions[entry] for entry in entries])
+        async def read_key_ages() -> KeyAges | None:
+            revisions = {entry.removeprefix("put ").encode(): self._create_revisions[entry] for entry in entries}
+            reader = KeyReader(revisions, data.revision, times_out=self.key_reads_time_out)
+            with patch.object(source, "MAX_PAGES", MAX_PAGES), redirect_stdout(None):
+                return await source.read_key_ages(cast(EtcdClient, reader), members[process.name])
 
         content = Backup(
             entries,
@@ -157,7 +188,7 @@ class Jobs:
             latest_revision=data.revision,
             compacted_revision=0,
             keys=len(entries),
-            read_key_ages=read_key_ages if self._etcd.is_ready(process) else None,
+            read_key_ages=read_key_ages,
             confirmed=self._etcd.is_ready(process),
             hash=None,
             first=file,

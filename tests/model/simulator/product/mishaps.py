@@ -42,6 +42,10 @@ def _cut_off_source(scene: Scene) -> None:
     scene.world.source.is_reachable = False
 
 
+def _toggle_key_read_timeouts(scene: Scene) -> None:
+    scene.world.jobs.key_reads_time_out = not scene.world.jobs.key_reads_time_out
+
+
 def _outage(scene: Scene) -> None:
     scene.world.faults.outage(scene.cluster)
     scene.world.run(5, seconds=15)
@@ -126,6 +130,7 @@ MISHAPS: dict[str, Action] = {
     "a node fails": lambda scene: scene.world.kubernetes.fail_node(scene.random.choice(NODE_NAMES[:3])),
     "all members are down": _outage,
     "helper pods hang": lambda scene: scene.world.faults.hang_helper_pods(),
+    "key reads start or stop timing out": _toggle_key_read_timeouts,
     "issuers hang": _hang_issuers,
     "API server rollouts hang": _hang_rollouts,
     "the store is read-only": lambda scene: scene.world.bucket.set_state("read-only"),

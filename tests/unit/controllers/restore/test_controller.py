@@ -227,7 +227,7 @@ def test_failed_restore_is_not_requested_again(world: World) -> None:
 def test_next_restore_from_schedule_skips_damaged_backup(world: World, crashes: bool) -> None:
     schedule_labels = {"labels": {SCHEDULE_LABEL: "s"}}
     for name, hour, digest in (("s-20261121-0700", "07", "aa"), ("s-20261121-0800", "08", "bb")):
-        world.backup(name, {**COMPLETE, "clusterID": "c1", "snapshotSHA256": digest})
+        world.backup(name, {**COMPLETE, "clusterID": "c1", "snapshotSHA256": digest, "keyAges": {"keys": 0}})
         created = {"creationTimestamp": f"2026-11-21T{hour}:00:00Z"}
         world.change("EtcdBackup", name, {"metadata": {**schedule_labels, **created}})
     world.schedule()

@@ -53,6 +53,7 @@ class World(Api):
     def finish(self, state: str = "Completed", **status: Any) -> None:
         """Finish all running backups with the given status."""
         reported = {"phase": state, "verified": "Checksum", "clusterID": "e1", "snapshotBytes": 2**20, **status}
+        reported.setdefault("keyAges", {"keys": 0})
         for (kind, _, name), item in list(self.objects.items()):
             if kind == "EtcdBackup" and not item.get("status"):
                 self.change(kind, name, {"status": reported})
@@ -381,7 +382,7 @@ def import_backup(world: World, day: int, state: str) -> None:
         "annotations": {BACKUP_ID: f"ns/{name}/original"},
     }
     spec = {"clusterRef": {"name": "a"}, "store": {"volume": {"claimName": "backups"}}}
-    status = {"phase": state, "verified": "Checksum"}
+    status = {"phase": state, "verified": "Checksum", "keyAges": {"keys": 0}}
     world.put({"kind": "EtcdBackup", "metadata": metadata, "spec": spec, "status": status})
 
 

@@ -137,13 +137,24 @@ def test_message_explains_a_pause_between_backups_of_equal_size() -> None:
         assert "deleted or replaced" in status["message"]
 
 
-def test_backup_with_unknown_key_ages_does_not_expire_the_last_one_with_known_ages() -> None:
+@pytest.mark.parametrize(("created_at", "stays_paused"), [(range(900), False), (range(1000, 1900), True)])
+def test_unknown_key_ages_pause_retention_until_a_backup_has_them(created_at: range, stays_paused: bool) -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))
-    world.run(901, 902, revision=1900)
-    assert (world.retained_keys(), world.is_paused()) == ([900, 902], False)
-    run_with_keys(world, 2000, range(1000, 1903))
-    assert world.is_paused()
+    world.run(901, 902, revision=1900, keyAges=None)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 901, 902], True)
+    assert world.restore_status()["phase"] == "Failed"
+    run_with_keys(world, 2000, created_at)
+    assert world.is_paused() == stays_paused
+
+
+def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
+    world = Scheduled()
+    world.run(900, keyAges=None)
+    assert not world.is_paused()
+    world.run(901, keyAges=None)
+    world.accept(world.retained()[-1])
+    assert (world.retained_keys(), world.is_paused()) == ([901], False)
 
 
 @pytest.mark.parametrize(
@@ -151,16 +162,17 @@ def test_backup_with_unknown_key_ages_does_not_expire_the_last_one_with_known_ag
 )
 def test_earlier_backup_needs_no_key_ages_to_be_held(created_at: range, is_paused: bool) -> None:
     world = Scheduled()
-    world.run(900, revision=900)
+    world.run(900, revision=900, keyAges=None)
     run_with_keys(world, 1900, created_at, leased=900 - len(created_at))
     assert world.is_paused() == is_paused
 
 
 @pytest.mark.parametrize("remaining", [0, 5])
-def test_events_do_not_hide_the_loss_of_all_other_keys(remaining: int) -> None:
+@pytest.mark.parametrize("unread", [0, 50_000])
+def test_events_do_not_hide_the_loss_of_all_other_keys(remaining: int, unread: int) -> None:
     world = Scheduled()
-    run_with_keys(world, 900, range(900), leased=2000)
-    run_with_keys(world, 5000, range(remaining), leased=2900)
+    run_with_keys(world, 900, range(900), leased=2000, unread=unread)
+    run_with_keys(world, 5000, range(remaining), leased=2900, unread=unread)
     assert world.is_paused()
 
 
@@ -177,7 +189,7 @@ def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))
     run_with_keys(world, 1900, range(1000, 1900))
-    world.run(900, revision=2000)
+    world.run(900, revision=2000, keyAges=None)
     assert world.is_paused()
 
 
