@@ -218,7 +218,8 @@ async def test_key_ages_of_a_large_cluster_are_sampled_in_small_pages(tmp_path: 
             keys = (prefix + b"/%d" % number for number in range(100))
             await asyncio.gather(*(etcd.client.put(endpoint, key, b"x", timeout=20) for key in keys))
 
-        ages = await read_key_ages(client, endpoint)
+        ages = await read_key_ages(client, endpoint, snapshot_keys=6100)
+        assert await read_key_ages(client, endpoint, snapshot_keys=20_000) is None, "most keys were deleted meanwhile"
 
     read = [pair.key for _, page in pages for pair in page.pairs]
     assert max(limit for limit, _ in pages) * MAX_VALUE_MIB <= 32

@@ -78,17 +78,20 @@ async def find_source(
         source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
-    return replace(source, read_key_ages=partial(read_key_ages, client, members[name]))
+    return replace(source, read_key_ages=partial(read_key_ages, client, members[name], snapshot_keys=source.keys))
 
 
-async def read_key_ages(client: EtcdClient, endpoint: Endpoint) -> KeyAges | None:
+async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys: int) -> KeyAges | None:
     """Return the ages of the member's keys, or None if they cannot be read soon. The member needs no quorum.
 
-    A backup without ages can be restored, but it pauses retention.
+    A backup without ages can be restored, but it pauses retention. `snapshot_keys` is the backup's key count.
     """
     try:
         async with asyncio.timeout(LIST_TIMEOUT_SECONDS):
             keys, _ = await client.count(endpoint, serializable=True)
+            if 2 * keys < snapshot_keys:
+                print("Cannot read the ages of the keys: most were deleted during the snapshot.", flush=True)
+                return None
             sampled = keys > MAX_PAGES * KEYS_PER_PAGE
             # With `keys_only`, etcd 3.7 omits the leases. To sort by age, etcd would load all values at once.
             if sampled:

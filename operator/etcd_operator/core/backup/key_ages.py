@@ -31,8 +31,8 @@ class KeyAges:
         return cls(keys=len(create_revisions), oldest_revisions=revisions, sampled=sampled)
 
     def max_keys_from(self, revision: int) -> int | None:
-        """Return how many of the keys can at most have existed at `revision`, or None if no limit is known."""
+        """Return how many of the keys that were read can have existed at `revision`, or None if that says nothing."""
         ranked = zip(RANKS, self.oldest_revisions, strict=False)
-        # The sizes of samples vary, so only a sample with hardly any keys shows that the others are gone.
+        # The sizes of samples vary, so only one that misses the last rank suggests that keys are gone.
         total = None if self.sampled and self.keys >= RANKS[-1] else self.keys
         return next((rank - 1 for rank, created in ranked if created > revision), total)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.backup.key_ages import RANKS, KeyAges
 from etcd_operator.core.backup.lineage import lineage
 from etcd_operator.core.backup.restore_history import (
     former_cluster_ids,
@@ -80,7 +80,7 @@ class Contents:
         return self.keys is not None and other.keys is not None and self.keys < fraction * other.keys
 
     def has_replaced_keys(self, earlier: "Contents") -> bool:
-        """Return whether most keys of the earlier backup are known to be deleted, however many were created since."""
+        """Return whether most keys of the earlier backup appear to be deleted, however many were created since."""
         if self.key_ages is None or earlier.revision is None or earlier.keys is None:
             return False
         remaining = self.key_ages.max_keys_from(earlier.revision)
@@ -88,8 +88,8 @@ class Contents:
             return False
         if earlier.key_ages is not None:
             return remaining < COLLAPSE_FRACTION * earlier.key_ages.keys
-        # Most of the earlier keys may have had a lease, so the number of keys without one proves nothing by itself.
-        return remaining < COLLAPSE_FRACTION * min(earlier.keys, self.key_ages.keys)
+        # Most of the earlier keys may have had a lease, so only a very small remainder suggests a loss.
+        return remaining < min(COLLAPSE_FRACTION * earlier.keys, RANKS[-1])
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -171,7 +171,7 @@ def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> 
     names, largest_earlier, last_complete = set(), series[0], series[0]
     for backup in series:
         has_collapsed = backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION)
-        is_unchecked = backup.key_ages is None and not backup.is_accepted
+        is_unchecked = backup.key_ages is None and backup is not series[0]
         may_have_replaced_keys = is_unchecked or backup.has_replaced_keys(last_complete)
         if backup.cluster_id not in related_ids or has_collapsed or may_have_replaced_keys:
             names.add(backup.name)

@@ -369,7 +369,9 @@ def test_backups_expire_nothing_until_the_key_ages_are_known(world: Simulation, 
         world.user.fill("a", 200)
     world.wait_for_scheduled_backups(2)
     assert real < set(world.bucket.backups)
-    assert "could not read the ages" in world.status(SCHEDULE, "a-auto")["message"]
+    status = world.status(SCHEDULE, "a-auto")
+    assert "The next backup tries again" in status["message"]
+    assert [backup["name"] for backup in status["heldBackups"]] == [min(real)]
 
     world.jobs.key_reads_time_out = False
     world.wait_for_scheduled_backups(2)

@@ -158,7 +158,8 @@ def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
 
 
 @pytest.mark.parametrize(
-    ("created_at", "is_paused"), [(range(1000, 1900), True), (range(900), False), (range(1), False)]
+    ("created_at", "is_paused"),
+    [(range(1000, 1900), True), (range(900), False), (range(64), False), (range(5), True), (range(0), True)],
 )
 def test_earlier_backup_needs_no_key_ages_to_be_held(created_at: range, is_paused: bool) -> None:
     world = Scheduled()
