@@ -1264,7 +1264,8 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   sampled:
-                    description: Whether the other fields describe a sample, because etcd had more than 4,096 keys.
+                    description: Whether the other fields describe a sample, because more than 4,096 keys had no
+                      lease.
                     type: boolean
                 type: object
               keys:

@@ -91,7 +91,7 @@ class KeyAgesStatus(ApiModel):
     oldest_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] = ()
     """Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest."""
     sampled: bool = False
-    """Whether the other fields describe a sample, because etcd had more than 4,096 keys."""
+    """Whether the other fields describe a sample, because more than 4,096 keys had no lease."""
 
 
 class EtcdBackupStatus(ApiModel):

@@ -223,11 +223,30 @@ async def test_key_ages_of_a_large_cluster_are_sampled_in_small_pages(tmp_path: 
 
     read = [pair.key for _, page in pages for pair in page.pairs]
     assert max(limit for limit, _ in pages) * MAX_VALUE_MIB <= 32
-    assert len(set(read)) == len(read) <= 4096
+    assert len(set(read)) == len(read) <= 4096 + 16
     assert ages is not None
     assert (ages.keys, ages.sampled) == (len(read), True)
     assert ages.max_keys_from(101) is None, "the sample has 64 of the oldest keys"
     assert ages.max_keys_from(1) == 0
+
+
+async def test_keys_with_a_lease_do_not_crowd_the_others_out_of_the_key_ages(tmp_path: Path) -> None:
+    async with local_etcd(tmp_path) as etcd:
+        await etcd.bootstrap(1)
+        endpoint = etcd.endpoint(await etcd.leader())
+        lease = rpc.LeaseGrantRequest(ID=7, TTL=600)
+        await etcd.client._call(endpoint, "Lease", "LeaseGrant", lease, rpc.LeaseGrantResponse, 5.0)
+        secrets = [rpc.PutRequest(key=b"/registry/secrets/%d" % number) for number in range(300)]
+        names = (hashlib.sha256(b"%d" % number).hexdigest() for number in range(6000))
+        puts = [*secrets, *(rpc.PutRequest(key=f"/locks/{name}".encode(), lease=7) for name in names)]
+        for start in range(0, len(puts), 100):
+            batch = puts[start : start + 100]
+            await asyncio.gather(*(etcd.client._call(endpoint, "KV", "Put", put, rpc.PutResponse, 20) for put in batch))
+
+        ages = await read_key_ages(etcd.client, endpoint, snapshot_keys=len(puts))
+
+    assert ages is not None
+    assert (ages.keys, ages.sampled) == (300, False)
 
 
 async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:

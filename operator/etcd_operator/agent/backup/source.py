@@ -1,7 +1,7 @@
 """Starts a snapshot on one member and collects its metadata."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, fields, replace
 from functools import partial
 from typing import Any
@@ -14,13 +14,13 @@ from etcd_operator.agent.backup.member_choice import (
 )
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.keyspace import read_pages, sample_pages
+from etcd_operator.clients.etcd.keyspace import read_pages, read_pages_breadth_first
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, MemberProbe
+from etcd_operator.core.etcd.model import Endpoint, MemberProbe, Page
 from etcd_operator.core.helper.protocol import ErrorCode
 
 #: After this time, the snapshot is taken without quorum, because it may be the last chance to save the data.
@@ -30,8 +30,8 @@ QUORUM_POLL_SECONDS = 1.0
 SNAPSHOT_IDLE_TIMEOUT_SECONDS = 60.0
 #: etcd loads all values of a page at once, and each can have 1.5 MiB. A larger page could exceed its memory limit.
 KEYS_PER_PAGE = 16
-#: For each page, etcd counts all keys in the requested range, which delays writes. Larger clusters are sampled.
-MAX_PAGES = 256
+#: The key ages are a sample if there are more keys without a lease. Reading all would double the cost of a backup.
+SAMPLE_KEYS = 4096
 LIST_TIMEOUT_SECONDS = 120.0
 
 
@@ -92,19 +92,27 @@ async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys
             if 2 * keys < snapshot_keys:
                 print("Cannot read the ages of the keys: most were deleted during the snapshot.", flush=True)
                 return None
-            sampled = keys > MAX_PAGES * KEYS_PER_PAGE
             # With `keys_only`, etcd 3.7 omits the leases. To sort by age, etcd would load all values at once.
-            if sampled:
-                pages = sample_pages(client, endpoint, max_pages=MAX_PAGES, max_keys=KEYS_PER_PAGE)
+            if keys > SAMPLE_KEYS:
+                pages = read_pages_breadth_first(client, endpoint, max_keys=KEYS_PER_PAGE)
             else:
                 pages = read_pages(
                     client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE, serializable=True
                 )
-            create_revisions = [pair.create_revision async for page in pages for pair in page.pairs if not pair.lease]
+            return await _sample_key_ages(pages)
     except (EtcdError, TimeoutError) as error:
         print(f"Cannot read the ages of the keys: {error!r}", flush=True)
         return None
-    return KeyAges.of(create_revisions, sampled=sampled)
+
+
+async def _sample_key_ages(pages: AsyncIterator[Page]) -> KeyAges:
+    """Read until the sample is full. Keys with a lease do not count, so they cannot hide the others."""
+    create_revisions: list[int] = []
+    async for page in pages:
+        create_revisions.extend(pair.create_revision for pair in page.pairs if not pair.lease)
+        if len(create_revisions) > SAMPLE_KEYS:
+            return KeyAges.of(create_revisions, sampled=True)
+    return KeyAges.of(create_revisions)
 
 
 def snapshot_error(member: str, cause: Exception) -> AgentError:

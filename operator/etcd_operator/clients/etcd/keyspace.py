@@ -186,16 +186,15 @@ async def read_pages(
         del page
 
 
-async def sample_pages(etcd: EtcdClient, endpoint: Endpoint, *, max_pages: int, max_keys: int) -> AsyncIterator[Page]:
-    """Yield pages from all parts of the member's keyspace, with serializable reads, and no key twice.
+async def read_pages_breadth_first(etcd: EtcdClient, endpoint: Endpoint, *, max_keys: int) -> AsyncIterator[Page]:
+    """Yield each of the member's keys once, with serializable reads at the latest revision. Raises `EtcdError`.
 
     After each page, the rest of its range is split where a prefix of the last key ends. Ranges with shorter prefixes
-    are read first, so a prefix with many keys does not crowd out the others. Raises `EtcdError`.
+    are read first, so the first pages are spread over the keyspace. Small ranges are also cheaper, because etcd counts
+    all keys in the requested range for each page.
     """
     ranges = [(0, b"\0", b"\0")]  # The prefix length, the start and the end. For etcd, the end "\0" is unbounded.
-    for _ in range(max_pages):
-        if not ranges:
-            return
+    while ranges:
         _length, start, end = heapq.heappop(ranges)
         page = await anext(read_pages(etcd, endpoint, start, end, revision=0, max_keys=max_keys, serializable=True))
         yield page

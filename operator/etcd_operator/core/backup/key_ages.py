@@ -33,6 +33,5 @@ class KeyAges:
     def max_keys_from(self, revision: int) -> int | None:
         """Return how many of the keys that were read can have existed at `revision`, or None if that says nothing."""
         ranked = zip(RANKS, self.oldest_revisions, strict=False)
-        # The sizes of samples vary, so only one that misses the last rank suggests that keys are gone.
-        total = None if self.sampled and self.keys >= RANKS[-1] else self.keys
+        total = None if self.sampled else self.keys
         return next((rank - 1 for rank, created in ranked if created > revision), total)

@@ -27,8 +27,8 @@ COLLAPSE_FRACTION = 0.5
 TURNOVER_FRACTION = 0.9
 #: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
 HOLD_EXPLANATION = (
-    "The data is unrelated, most keys without a lease were deleted or replaced, or the latest backup could not read "
-    "the ages of its keys."
+    "The data is unrelated, the key count fell by half, most keys without a lease were deleted or replaced, or the "
+    "ages of the latest keys are unknown."
 )
 
 

@@ -139,7 +139,7 @@ class History:
             for _ in range(self._random.choice([0, 1, 2, 4])):
                 bind_tenant(scene)
         self._world.settle()
-        self._world.user.fill(name, 0 if is_empty else self._random.choice([0, 180]))
+        self._world.user.fill(name, 0 if is_empty else self._random.choice([0, 150]))
 
     def _run_episode(self, scene: Scene, pair: list[str]) -> None:
         first, second = (OPERATIONS[name] for name in pair)

@@ -35,8 +35,8 @@ from model.simulator.store import Store
 from support.helpers import agent_error, agent_result
 from support.manifests import is_terminating
 
-#: Replaces the agent's limit, so that it samples a cluster of more than 192 keys.
-MAX_PAGES = 12
+#: Replaces the agent's limit, so that it samples the larger simulated clusters.
+SAMPLE_KEYS = 144
 
 
 class KeyReader:
@@ -167,7 +167,7 @@ class Jobs:
         async def read_key_ages() -> KeyAges | None:
             revisions = {entry.removeprefix("put ").encode(): self._create_revisions[entry] for entry in entries}
             reader = KeyReader(revisions, data.revision, times_out=self.key_reads_time_out)
-            with patch.object(source, "MAX_PAGES", MAX_PAGES), redirect_stdout(None):
+            with patch.object(source, "SAMPLE_KEYS", SAMPLE_KEYS), redirect_stdout(None):
                 return await source.read_key_ages(
                     cast(EtcdClient, reader), members[process.name], snapshot_keys=len(entries)
                 )

@@ -169,11 +169,10 @@ def test_earlier_backup_needs_no_key_ages_to_be_held(created_at: range, is_pause
 
 
 @pytest.mark.parametrize("remaining", [0, 5])
-@pytest.mark.parametrize("unread", [0, 50_000])
-def test_events_do_not_hide_the_loss_of_all_other_keys(remaining: int, unread: int) -> None:
+def test_events_do_not_hide_the_loss_of_all_other_keys(remaining: int) -> None:
     world = Scheduled()
-    run_with_keys(world, 900, range(900), leased=2000, unread=unread)
-    run_with_keys(world, 5000, range(remaining), leased=2900, unread=unread)
+    run_with_keys(world, 900, range(900), leased=2000)
+    run_with_keys(world, 5000, range(remaining), leased=2900)
     assert world.is_paused()
 
 

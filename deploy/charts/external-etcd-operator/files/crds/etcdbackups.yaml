@@ -568,8 +568,8 @@ spec:
                       items:
                         type: integer
                     sampled:
-                      description: Whether the other fields describe a sample, because etcd had more than 4,096
-                        keys.
+                      description: Whether the other fields describe a sample, because more than 4,096 keys had
+                        no lease.
                       type: boolean
                 snapshotBytes:
                   description: Uncompressed size of the snapshot, in bytes.
