@@ -137,12 +137,10 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
 
 def _describe_pause(observed: Observation) -> str:
     last, namespace = observed.good_backups[-1], observed.schedule.metadata.namespace
-    cause = (
-        HOLD_EXPLANATION if last.key_ages else "It could not read the ages of its keys. The next backup tries again."
-    )
+    retry = "" if last.key_ages else "The next backup tries again to read the key ages. "
     return (
         f"Retention is paused, and restores by scheduleRef fail, because {describe_backups([last.contents])} may lack "
-        f"the data of {describe_backups(observed.succession.held)}. {cause} "
+        f"the data of {describe_backups(observed.succession.held)}. {HOLD_EXPLANATION} {retry}"
         "If data was lost, restore a backup by name. To let the earlier backups expire, run: "
         f"kubectl annotate -n {namespace} etcdbackup {last.name} {ACCEPT_DATA}={last.cluster_id}"
     )

@@ -28,7 +28,7 @@ TURNOVER_FRACTION = 0.9
 #: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
 HOLD_EXPLANATION = (
     "The data is unrelated, the key count fell by half, most keys without a lease were deleted or replaced, or the "
-    "ages of the latest keys are unknown."
+    "latest backup has no key ages."
 )
 
 
@@ -117,9 +117,13 @@ def compare_backups(backups: Sequence[Contents]) -> Succession:
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
     deficient = _find_deficient(series, related_ids)
+    unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
+    held = _find_held(series, related_ids)
+    # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
+    best = {*_best_by_cluster_id(held, deficient), *_best_by_cluster_id(held, deficient | unchecked)}
     return Succession(
-        held=_best_by_cluster_id(_find_held(series, related_ids), deficient),
-        deficient=deficient,
+        held=tuple(backup for backup in held if backup in best),
+        deficient=deficient | unchecked,
         references=frozenset(references),
     )
 
@@ -171,9 +175,7 @@ def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> 
     names, largest_earlier, last_complete = set(), series[0], series[0]
     for backup in series:
         has_collapsed = backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION)
-        is_unchecked = backup.key_ages is None and backup is not series[0]
-        may_have_replaced_keys = is_unchecked or backup.has_replaced_keys(last_complete)
-        if backup.cluster_id not in related_ids or has_collapsed or may_have_replaced_keys:
+        if backup.cluster_id not in related_ids or has_collapsed or backup.has_replaced_keys(last_complete):
             names.add(backup.name)
         else:
             last_complete = backup

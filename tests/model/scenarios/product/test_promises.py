@@ -371,7 +371,7 @@ def test_backups_expire_nothing_until_the_key_ages_are_known(world: Simulation, 
     assert real < set(world.bucket.backups)
     status = world.status(SCHEDULE, "a-auto")
     assert "The next backup tries again" in status["message"]
-    assert [backup["name"] for backup in status["heldBackups"]] == [min(real)]
+    assert status["heldBackups"][0]["name"] == min(real)
 
     world.jobs.key_reads_time_out = False
     world.wait_for_scheduled_backups(2)

@@ -148,6 +148,16 @@ def test_unknown_key_ages_pause_retention_until_a_backup_has_them(created_at: ra
     assert world.is_paused() == stays_paused
 
 
+def test_backup_with_unknown_key_ages_is_offered_beside_the_last_checked_one() -> None:
+    world = Scheduled()
+    run_with_keys(world, 200, range(200))
+    world.run(5000, revision=5000, keyAges=None)
+    world.run(0, revision=5001, keyAges=None)
+    status = world.named("EtcdBackupSchedule", "a")["status"]
+    assert [backup["keys"] for backup in status["heldBackups"]] == [200, 5000]
+    assert "the key count fell by half" in status["message"]
+
+
 def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
     world = Scheduled()
     world.run(900, keyAges=None)
