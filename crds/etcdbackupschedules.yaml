@@ -596,9 +596,9 @@ spec:
                       type: string
                       maxLength: 512
                 heldBackups:
-                  description: Earlier backups whose data lastBackup may lack, because it is from unrelated data
-                    or the number of keys fell by more than half. One is listed for each etcd cluster ID. While
-                    this is set, no backup expires, and restores by scheduleRef fail.
+                  description: Earlier backups whose data lastBackup may lack, for example because most keys were
+                    deleted. The best one or two are listed for each etcd cluster ID. While this is set, no backup
+                    expires, and restores by scheduleRef fail.
                   type: array
                   maxItems: 8
                   x-kubernetes-list-type: atomic

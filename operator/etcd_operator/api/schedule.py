@@ -148,9 +148,8 @@ class EtcdBackupScheduleStatus(ApiModel):
     last_backup: BackupSummary | None = None
     """Most recent backup that completed and passed verification."""
     held_backups: Annotated[tuple[BackupSummary, ...], Truncated(8), Field(json_schema_extra=ATOMIC)] | None = None
-    """Earlier backups whose data lastBackup may lack, because it is from unrelated data or the number of keys fell by
-    more than half. One is listed for each etcd cluster ID. While this is set, no backup expires, and restores by
-    scheduleRef fail.
+    """Earlier backups whose data lastBackup may lack, for example because most keys were deleted. The best one or two
+    are listed for each etcd cluster ID. While this is set, no backup expires, and restores by scheduleRef fail.
     """
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
