@@ -15,6 +15,7 @@ import yaml
 
 from devtools import environment
 from e2e.framework.cluster import (
+    ETCDCTL,
     Cluster,
     Etcd,
     Manifest,
@@ -212,7 +213,7 @@ def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
     if etcd.cluster.get("pods", namespace, name) is None:
         etcd.cluster.apply(pod, namespace=namespace)
     etcd.cluster.wait_for_one(is_ready_pod, "pods", namespace, name, timeout=60, what=f"{name} ready")
-    return etcd.cluster.kubectl("-n", namespace, "exec", name, "--", "etcdctl", *arguments).strip()
+    return etcd.cluster.kubectl("-n", namespace, "exec", name, "--", *ETCDCTL, *arguments).strip()
 
 
 def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) -> None:

@@ -94,7 +94,7 @@ def test_wiped_member_does_not_start_while_operator_is_down(etcd: Etcd, local: L
     assert etcd.status()["clusterID"] == before
     assert etcd.status()["phase"] == "QuorumLost"
     assert not etcd.ready_addresses()
-    with pytest.raises(KubectlError):
+    with pytest.raises(KubectlError, match="deadline exceeded"):
         etcd.etcdctl("get", "kept", "--command-timeout=3s")
 
 

@@ -154,7 +154,7 @@ def test_recovery_with_unreachable_members_requires_accept_data_loss(
     etcd.wait_condition("QuorumLost", "a-0", "a-2", timeout=30)
     request_recovery(etcd, forceFrom="a-1")
     etcd.wait_condition("RecoveryRejected", "a-0 may have newer data but does not respond", "acceptDataLoss")
-    with pytest.raises(KubectlError):
+    with pytest.raises(KubectlError, match="deadline exceeded"):
         etcd.etcdctl("get", "kept", "--command-timeout=2s")
     request_recovery(etcd, forceFrom="a-1", acceptDataLoss=True)
     etcd.wait_event("RecoveringQuorum", "a-1 is now the only member", timeout=RECOVERY_TIMEOUT_SECONDS)

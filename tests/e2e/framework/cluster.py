@@ -24,6 +24,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity, bracket_ipv6
 
 __all__ = [
+    "ETCDCTL",
     "OPERATOR",
     "OPERATOR_PODS",
     "Cluster",
@@ -50,6 +51,9 @@ OPERATOR_PODS = f"app.kubernetes.io/name={OPERATOR}"
 
 #: Time for a three-member cluster to become available on a slow, busy machine.
 AVAILABLE_TIMEOUT_SECONDS = 120.0
+#: etcdctl's default timeout is 5 s. On a busy node, kube-proxy can take that long to pick up new endpoints. A later
+#: flag overrides this one. With an environment variable instead, etcdctl would reject that flag.
+ETCDCTL = ("etcdctl", "--command-timeout=40s")
 #: Small enough for many clusters on one machine.
 SMALL_RESOURCES = {"requests": {"cpu": "20m", "memory": "48Mi"}}
 
@@ -296,7 +300,7 @@ class Etcd:
         if self.cluster.get("pods", self.namespace, pod) is None:
             self.cluster.apply(pinned_etcdctl_pod(self.name), namespace=self.namespace)
         self.cluster.wait_for_one(is_ready_pod, "pods", self.namespace, pod, timeout=60, what=f"{pod} ready")
-        exec_ = ["-n", self.namespace, "exec", *([] if stdin is None else ["-i"]), pod, "--", "etcdctl"]
+        exec_ = ["-n", self.namespace, "exec", *([] if stdin is None else ["-i"]), pod, "--", *ETCDCTL]
         try:
             return self.cluster.kubectl(*exec_, *arguments, timeout=timeout, stdin=stdin).strip()
         except KubectlError as error:
@@ -357,9 +361,6 @@ class Etcd:
 def pinned_etcdctl_pod(etcd: str) -> Manifest:
     """Build the etcdctl pod, pinned to the control plane node, which stays up in node failure tests."""
     pod: Manifest = yaml.safe_load(environment.etcdctl_pod(etcd))
-    container = pod["spec"]["containers"][0]
-    # etcdctl's default timeout is 5 s. On a busy node, kube-proxy can take that long to pick up new endpoints.
-    container["env"] = [*container.get("env", []), {"name": "ETCDCTL_COMMAND_TIMEOUT", "value": "40s"}]
     pod["spec"]["nodeSelector"] = {"node-role.kubernetes.io/control-plane": ""}
     return pod
 
