@@ -21,12 +21,14 @@ class Result:
         outcome: "passed", "failed" or "skipped". A failed setup or teardown fails the test.
         seconds: The duration, including setup and teardown.
         code: Identifies the source code that the test ran on.
+        failure: The traceback and diagnostics of a failed test. pytest prints them only when the whole layer ends.
     """
 
     test: str
     outcome: str
     seconds: float
     code: str
+    failure: str = ""
 
 
 def read_passed(record: Path) -> dict[str, Result]:
@@ -74,6 +76,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         stash[_JOURNEY] = item.path
 
 
+def _describe_failure(report: pytest.TestReport) -> str:
+    return "\n".join([report.longreprtext, *(f"--- {title}\n{text}" for title, text in report.sections)])
+
+
 class _Recorder:
     def __init__(self, record: Path, code: str) -> None:
         self._record = record
@@ -88,6 +94,7 @@ class _Recorder:
         outcomes = {phase.outcome for phase in reports}
         outcome = next(outcome for outcome in ("failed", "skipped", "passed") if outcome in outcomes)
         seconds = round(sum(phase.duration for phase in reports), 3)
-        result = Result(test=report.nodeid, outcome=outcome, seconds=seconds, code=self._code)
+        failure = "\n".join(_describe_failure(phase) for phase in reports if phase.failed)
+        result = Result(test=report.nodeid, outcome=outcome, seconds=seconds, code=self._code, failure=failure)
         with self._record.open("a") as file:
             file.write(json.dumps(asdict(result)) + "\n")

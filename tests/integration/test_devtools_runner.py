@@ -1,5 +1,6 @@
 """hack/test: selection, counting, skipping and cleanup. Most tests run real pytest on a miniature project."""
 
+import json
 import os
 import shutil
 import sys
@@ -143,6 +144,14 @@ def test_run_that_reaches_its_time_limit_fails_and_can_be_resumed(project: Path)
     assert runner.run_layers(options) == Tally(failed=1, skipped=2)
     assert runner.run_pytest("unit", options) == Tally(skipped=2)
     assert runner.run_layers(runner.parse(["all", "unit", "--resume"])) == Tally(passed=2)
+
+
+def test_record_has_the_report_of_a_failed_test(project: Path) -> None:
+    (project / "unit/test_a.py").write_text("def test_bad():\n    print(6 * 7, 'pods')\n    assert 1 + 1 == 3")
+    assert runner.main(["unit"]) == 1
+    failure = json.loads(runner.parse(["unit"]).record.read_text())["failure"]
+    assert "assert 1 + 1 == 3" in failure
+    assert "42 pods" in failure
 
 
 def test_empty_layer_fails(project: Path) -> None:
