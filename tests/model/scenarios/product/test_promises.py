@@ -378,6 +378,26 @@ def test_backups_expire_nothing_until_the_key_ages_are_known(world: Simulation, 
     assert (real < set(world.bucket.backups)) == is_refilled
 
 
+def test_backup_is_restored_after_the_source_of_a_recovery_loses_its_data(world: Simulation) -> None:
+    start_cluster(world, members=3)
+    world.user.back_up("a-backup")
+    world.settle()
+    for member in ("a-0", "a-2"):
+        world.faults.wipe(member)
+    world.run_until(lambda: world.status(CLUSTER, "a").get("quorumLost"))
+    world.user.recover("a", "a-1")
+    world.run_until(lambda: world.status(CLUSTER, "a").get("recovery", {}).get("phase") == "BumpingRevision")
+    world.faults.wipe("a-1")
+    world.run_until(lambda: "skipRevisionBump" in world.status(CLUSTER, "a")["message"])
+    world.user.edit(CLUSTER, "a", recovery={"skipRevisionBump": True})
+    world.settle()
+    assert world.leader("a") is None, "the member does not start empty"
+
+    world.user.restore("a-restore", {"backupRef": {"name": "a-backup"}}, safetySnapshot=False)
+    world.settle()
+    assert world.is_ready(RESTORE, "a-restore")
+
+
 def restore_from_schedule(world: Simulation, name: str, source: Manifest | None = None) -> None:
     world.user.restore(name, source or {"scheduleRef": {"name": "a-auto"}})
     world.settle()

@@ -98,7 +98,8 @@ class History:
     def run(self, first_pair: tuple[str, ...]) -> None:
         for api_server in self._world.api_servers.values():
             api_server.git_config = self._random.choice(_GIT_CONFIGS)
-        self._world.jobs.key_reads_time_out = self._random.random() < 0.15
+        # Timeouts pause retention, so the second operation of the pair could not start during it.
+        self._world.jobs.key_reads_time_out = self._random.random() < 0.15 and first_pair[0] != "retention"
         others = [name for name in OPERATIONS if name != "migration"]
         pairs = [
             list(first_pair),
@@ -154,7 +155,9 @@ class History:
         for _ in range(_ACTIVATION_STEPS):
             if not first.is_active(scene):
                 self._world.step()
-        self._world.run(self._random.choice([0, 0, 1, 3]))
+        delay_steps = self._random.choice([0, 0, 1, 3])
+        if pair[0] != "retention":  # An expired backup would be gone before the second operation starts.
+            self._world.run(delay_steps)
         self._start(scene, pair[1])
         for _ in range(2):
             self._world.run(self._random.randrange(6))
@@ -185,7 +188,8 @@ class History:
         world = self._world
         world.faults.end_all()
         scene.edit(paused=False, hibernation="Disabled")
-        world.settle()
+        if not world.run_until_idle():
+            self._skip_failing_revision_bump(scene)
         if is_terminating(world.store.get("EtcdCluster", scene.cluster)):
             self._note("delete the bindings")
             for tenant in scene.names("ApiServerBinding"):
@@ -196,6 +200,15 @@ class History:
             world.settle()
         if scene.chance(0.7):
             self._give_consent(scene)
+
+    def _skip_failing_revision_bump(self, scene: Scene) -> None:
+        """Follow the status's advice. The operator retries a bump without end if its source has lost the data."""
+        world = self._world
+        assert scene.status.get("recovery", {}).get("phase") == "BumpingRevision", "the operator keeps writing"
+        world.run_until(lambda: all(text in scene.status["message"] for text in ("no data", "skipRevisionBump")))
+        self._note("skip the revision bump")
+        scene.edit(recovery={"skipRevisionBump": True})
+        world.settle()
 
     def _give_consent(self, scene: Scene) -> None:
         """Accept the losses that the statuses ask about."""
