@@ -10,9 +10,8 @@ import os
 import platform
 import subprocess
 import sys
-import tempfile
 import time
-import xml.etree.ElementTree as ElementTree
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -106,7 +105,7 @@ class Options:
     @property
     def record(self) -> Path:
         """The file with the results of the last run with this selection in this checkout."""
-        selection = digest(str(ROOT), *self.layers, self.markers, *self.arguments)
+        selection = digest(str(ROOT), *self.layers, self.markers, *self.arguments, str(self.variables))
         return cache_dir() / "test-results" / f"{selection}.jsonl"
 
     @property
@@ -131,22 +130,6 @@ class Tally:
 
     def __str__(self) -> str:
         return f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped"
-
-
-def read_junit(path: Path) -> Tally:
-    """Read the counts from pytest's JUnit XML report. A setup error counts as a failure.
-
-    A missing report, for example after a broken conftest or an interrupt, counts as one failure.
-    """
-    if not path.exists() or not path.stat().st_size:
-        return Tally(failed=1)
-    tally = Tally()
-    for suite in ElementTree.parse(path).getroot().iter("testsuite"):
-        count = {key: int(suite.get(key, "0")) for key in ("tests", "failures", "errors", "skipped")}
-        failed = count["failures"] + count["errors"]
-        passed = max(count["tests"] - failed - count["skipped"], 0)
-        tally += Tally(passed=passed, failed=failed, skipped=count["skipped"])
-    return tally
 
 
 def run(argv: Sequence[str]) -> int:
@@ -192,16 +175,31 @@ def count_tests(layer: str, options: Options) -> int | None:
 
 
 def run_pytest(layer: str, options: Options) -> Tally:
-    """Run the layer's tests, in parallel unless the user passed pytest arguments."""
-    command = pytest_command(layer, options)
+    """Run the layer's tests, in parallel unless the user passed pytest arguments.
+
+    pytest exits if a test hangs or crashes. With `keep_going`, it is started again for the remaining files.
+    """
+    start = len(results.read_results(options.record))
+    # pytest-xdist would repeat a hanging test in each new worker.
+    command = [*pytest_command(layer, options), f"--run-start={start}", "--max-worker-restart=0"]
+    if options.keep_going:
+        command.append("--continue-on-collection-errors")
     if not options.arguments:
         command += [*PARALLEL[layer], "--durations=10"]
-    with tempfile.TemporaryDirectory() as directory:
-        report = Path(directory) / "junit.xml"
-        code = run([*command, f"--junit-xml={report}"])
-        tally = read_junit(report)
+    reported: set[str] = set()
+    while True:
+        code = run(command)
+        attempted = results.read_latest(options.record, start=start)
+        fatal_tests = {result.test for result in attempted if result.outcome == "started"} - reported
+        for test in sorted(fatal_tests):
+            print(f"hack/test: pytest ended during {test}. The rest of its file did not run.", file=sys.stderr)
+        reported |= fatal_tests
+        if not (fatal_tests and options.keep_going):
+            break
+    counts = Counter(result.outcome for result in attempted)
+    tally = Tally(passed=counts["passed"], failed=counts["failed"] + counts["started"], skipped=counts["skipped"])
     if code and not tally.failed:
-        # pytest found no tests, was interrupted, or rejected its arguments.
+        # pytest found no tests, could not import a file, was interrupted, or rejected its arguments.
         print(f"hack/test: pytest ended with exit code {code}", file=sys.stderr, flush=True)
         return tally + Tally(failed=1)
     return tally
@@ -260,15 +258,19 @@ def run_layer(layer: str, options: Options) -> Tally:
 
 
 def open_record(options: Options) -> None:
-    """Start a new record of results, unless the run resumes. Report how many tests need not run again."""
+    """Start a new record of results, unless the run resumes."""
     options.record.parent.mkdir(parents=True, exist_ok=True)
     if not options.resume:
         options.record.unlink(missing_ok=True)
+    results.drop_incomplete_line(options.record)
     print(f"Recording results and durations in {options.record}.")
+
+
+def describe_all_parts(options: Options) -> str:
+    """Say how many tests have passed in all parts of a resumed run, and how many of them ran on other code."""
     passed, code = results.read_passed(options.record).values(), code_digest()
-    if passed:
-        outdated = sum(result.code != code for result in passed)
-        print(f"Resuming. {len(passed)} tests have passed, {outdated} of them before the code last changed.")
+    outdated = sum(result.code != code for result in passed)
+    return f"In all parts, {len(passed)} tests have passed, {outdated} of them before the code last changed."
 
 
 def run_layers(options: Options) -> Tally:
@@ -303,7 +305,7 @@ def build_parser() -> argparse.ArgumentParser:
     selectors = f"all; platforms; soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
     parser.add_argument("selectors", nargs="*", metavar="SELECTOR", help=selectors)
     parser.add_argument("--keep", action="store_true", help="keep the local clusters of the e2e tests running")
-    parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a layer")
+    parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a default layer")
     parser.add_argument("--resume", action="store_true", help="leave out what passed in the last run of this command")
     minutes = f"start no test after this time; for soak, its duration (default: {SOAK_MINUTES:g})"
     parser.add_argument("--minutes", type=float, help=minutes)
@@ -363,7 +365,7 @@ def parse(argv: Sequence[str]) -> Options:
         arguments=arguments,
         variables=variables,
         keep=flags.keep,
-        may_skip=not layers and not flags.no_skip,
+        may_skip=tier == "default" and not (layers or flags.no_skip or flags.resume),
         keep_going=tier != "default",
         resume=flags.resume,
         stop_at=stop_at,
@@ -380,6 +382,8 @@ def main(argv: Sequence[str]) -> int:
         total = Tally(failed=1)
         print("hack/test: interrupted", file=sys.stderr, flush=True)
     sys.stderr.flush()
+    if options.resume:
+        print(describe_all_parts(options))
     print(total, flush=True)
     return 1 if total.failed else 0
 

@@ -1,6 +1,5 @@
 """hack/test: selection, counting, skipping and cleanup. Most tests run real pytest on a miniature project."""
 
-import json
 import os
 import shutil
 import sys
@@ -10,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from devtools import environment, runner
+from devtools import environment, results, runner
 from devtools.areas import areas_of
 from devtools.project import ROOT
 from devtools.runner import Tally
@@ -36,17 +35,26 @@ def log(request):
 def test_good(): ...
 def test_bad(): assert Path("fixed").exists()
 """
-JUNIT = '<testsuites><testsuite tests="9" failures="2" errors="1" skipped="3"/></testsuites>'
+#: Ends pytest as its time limit for a hanging test does, until the file `fixed` exists.
+FATAL_TEST = """
+import os
 
+def test_good(): ...
+def test_fatal(): os.path.exists("fixed") or os._exit(1)
+"""
+#: The first test spoils a fixture, whose teardown then fails with the second test.
+SPOILED_FIXTURE = """
+import pytest
 
-def test_junit_errors_count_as_failures(tmp_path: Path) -> None:
-    report = tmp_path / "junit.xml"
-    report.write_text(JUNIT)
-    assert runner.read_junit(report) == Tally(passed=3, failed=3, skipped=3)
+@pytest.fixture(scope="module")
+def leftovers():
+    items = []
+    yield items
+    assert not items
 
-
-def test_missing_junit_report_counts_as_failure(tmp_path: Path) -> None:
-    assert runner.read_junit(tmp_path / "none.xml") == Tally(failed=1)
+def test_first(leftovers): leftovers.append(1)
+def test_second(leftovers): ...
+"""
 
 
 def test_arguments_after_the_dashes_go_to_pytest() -> None:
@@ -133,8 +141,62 @@ def test_resumed_run_reports_results_from_other_code(
     (project / "unit/test_a.py").write_text("def test_good(): ...")
     assert runner.main(["unit"]) == 0
     (project.parent / changed).write_text("# changed")
-    runner.open_record(runner.parse(["unit", "--resume"]))
-    assert f"1 tests have passed, {outdated} of them before" in capsys.readouterr().out
+    assert runner.main(["unit", "--resume"]) == 0
+    assert f"1 tests have passed, {outdated} of them before" in capsys.readouterr().out.splitlines()[-2]
+
+
+@pytest.mark.parametrize("parallel", [[], runner.PARALLEL["integration"]], ids=["one process", "workers"])
+def test_full_tier_continues_after_a_test_that_ends_pytest(
+    project: Path, capsys: pytest.CaptureFixture[str], parallel: list[str]
+) -> None:
+    runner.PARALLEL["unit"] = parallel
+    (project / "unit/test_a.py").write_text(FATAL_TEST + "import pytest\npytestmark = pytest.mark.journey")
+    (project / "unit/test_b.py").write_text(RESUMED_TESTS)
+    assert runner.main(["all", "unit"]) == 1
+    output = capsys.readouterr()
+    assert output.out.splitlines()[-1] == "2 passed, 2 failed, 0 skipped"
+    assert "pytest ended during tests/unit/test_a.py::test_fatal" in output.err
+    assert (project.parent / "ran").read_text().split() == ["test_good", "test_bad"]
+
+
+def test_earlier_pass_does_not_count_after_the_test_ends_pytest(project: Path) -> None:
+    options = runner.parse(["all", "unit"])
+    (project / "unit/test_a.py").write_text(FATAL_TEST)
+    (project.parent / "fixed").touch()
+    assert runner.run_layers(options) == Tally(passed=2)
+    (project.parent / "fixed").unlink()
+    # The new step makes the journey run again.
+    journey = "import pytest\npytestmark = pytest.mark.journey\ndef test_new(): ..."
+    (project / "unit/test_a.py").write_text(FATAL_TEST + journey)
+    assert runner.main(["all", "unit", "--resume"]) == 1
+    assert list(results.read_passed(options.record)) == ["tests/unit/test_a.py::test_good"]
+
+
+def test_resumed_run_repeats_the_file_of_a_failed_teardown(project: Path) -> None:
+    (project / "unit/test_a.py").write_text(SPOILED_FIXTURE)
+    assert runner.main(["all", "unit"]) == 1
+    assert runner.main(["all", "unit", "--resume"]) == 1
+
+
+def test_run_is_resumed_after_it_was_killed_while_recording(project: Path) -> None:
+    (project / "unit/test_a.py").write_text("def test_first(): ...\ndef test_second(): ...")
+    options = runner.parse(["all", "unit", "--resume"])
+    assert runner.run_layers(options) == Tally(passed=2)
+    options.record.write_text(options.record.read_text()[:-10])
+    assert runner.run_layers(options) == Tally(passed=1)
+
+
+def test_results_of_another_simulator_profile_are_not_resumed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MODEL_PROFILE", "short")
+    short_record = runner.parse(["all", "model"]).record
+    monkeypatch.delenv("MODEL_PROFILE")
+    assert runner.parse(["all", "model"]).record != short_record
+
+
+def test_import_error_does_not_hide_other_results_in_the_full_tier(project: Path) -> None:
+    (project / "unit/test_a.py").write_text("import missing_module")
+    (project / "unit/test_b.py").write_text("def test_good(): ...")
+    assert runner.run_layers(runner.parse(["all", "unit"])) == Tally(passed=1, failed=1)
 
 
 def test_run_that_reaches_its_time_limit_fails_and_can_be_resumed(project: Path) -> None:
@@ -149,7 +211,7 @@ def test_run_that_reaches_its_time_limit_fails_and_can_be_resumed(project: Path)
 def test_record_has_the_report_of_a_failed_test(project: Path) -> None:
     (project / "unit/test_a.py").write_text("def test_bad():\n    print(6 * 7, 'pods')\n    assert 1 + 1 == 3")
     assert runner.main(["unit"]) == 1
-    failure = json.loads(runner.parse(["unit"]).record.read_text())["failure"]
+    failure = results.read_results(runner.parse(["unit"]).record)[-1].failure
     assert "assert 1 + 1 == 3" in failure
     assert "42 pods" in failure
 
@@ -168,7 +230,8 @@ def test_collection_error_is_not_mistaken_for_an_empty_selection(project: Path) 
 
 
 @pytest.mark.parametrize(
-    ("argv", "expected"), [([], Tally(skipped=2)), (["e2e"], Tally(failed=1)), (["--no-skip"], Tally(failed=1))]
+    ("argv", "expected"),
+    [([], Tally(skipped=2)), *(([word], Tally(failed=1)) for word in ("e2e", "--no-skip", "all", "--resume"))],
 )
 def test_unavailable_layer_is_skipped_unless_required(
     project: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], argv: list[str], expected: Tally
