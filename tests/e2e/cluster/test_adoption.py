@@ -5,7 +5,7 @@ import json
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import Etcd, condition_of
+from e2e.framework.cluster import Etcd, Manifest, condition_of
 from e2e.framework.members import resize
 from localcluster.cluster import Cluster as LocalCluster
 
@@ -146,6 +146,12 @@ def run(local: LocalCluster, script: str) -> None:
     assert result.returncode == 0, result
 
 
+def is_in_restart_backoff(pod: Manifest) -> bool:
+    """Whether the container has exited after a restart. The kubelet delays each further one by at least 10 s."""
+    (container,) = pod["status"]["containerStatuses"]
+    return container["restartCount"] > 0 and "running" not in container["state"]
+
+
 def test_data_copied_from_another_cluster_is_not_served(etcd: Etcd, local: LocalCluster) -> None:
     """Copies the foreign data first under its own directory name, then under this cluster's directory name."""
     other = Etcd(cluster=etcd.cluster, namespace=etcd.namespace, name="other")
@@ -162,8 +168,9 @@ def test_data_copied_from_another_cluster_is_not_served(etcd: Etcd, local: Local
     etcd.wait_condition("a-0", "the data directory is empty", timeout=30)
     assert etcd.condition("Available")["status"] == "False"
 
-    # etcd left an empty directory behind when it exited.
-    run(local, f"rm -r {own}/{bootstrap_id}; mv {own}/{only_data_directory(local, foreign)} {own}/{bootstrap_id}")
+    # etcd creates an empty directory at each start, so replace it while the kubelet delays the next one.
+    etcd.cluster.wait_for_one(is_in_restart_backoff, "pods", etcd.namespace, "a-0", what="a delayed restart")
+    run(local, f"rm -r {own}/{bootstrap_id}; mv -T {own}/{only_data_directory(local, foreign)} {own}/{bootstrap_id}")
     etcd.kill("a-0", grace=0)
     etcd.wait_condition("a-0", "data of another etcd cluster", timeout=60)
     assert etcd.condition("Available")["status"] != "True"
