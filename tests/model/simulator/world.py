@@ -59,6 +59,8 @@ class World:
         self.cluster_id: str = ""
         #: IDs of the members that started with force-new-cluster, in order.
         self.forced_members: list[int] = []
+        #: Names of the pods that are gone, once for each time.
+        self.deleted_pods: list[str] = []
         #: Whether the cluster lost too much data to heal. If so, only safety is checked, not health.
         self.damaged = False
         #: The member IDs of the fences that the cluster must have in steady state.
@@ -520,6 +522,8 @@ class World:
 
     def _on_gone(self, manifest: Manifest) -> None:
         """Release a deleted object's storage, and stop expecting the writes that were deleted with it."""
+        if manifest["kind"] == "Pod":
+            self.deleted_pods.append(manifest["metadata"]["name"])
         if manifest["kind"] == "Pod" and self._has_voter_data_in_memory(manifest):
             self.kubernetes.nodes.volumes.pop(tmpfs_of(manifest), None)
             self.damaged = self.damaged or not self._can_heal()

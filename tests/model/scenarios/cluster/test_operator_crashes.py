@@ -9,23 +9,31 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.core.kube.names import RESTART
+from etcd_operator.core.kube.names import MEMBER_STATE, RESTART
 from model.scenarios.builders import MEMORY, inject_fault_at, request_larger_volumes, spec, steady_cluster
 from model.scenarios.cluster.test_downgrade import request_downgrade, run_until_downgraded
 from model.scenarios.cluster.test_lifecycle import count_directories
 from model.simulator.operator import Fault, fault_positions
 from model.simulator.world import CLAIM, World
+from support.manifests import annotations
 
 Change = Callable[[World], None]
 
 
 @dataclass(frozen=True)
 class Scenario:
-    """A change or fault in a steady cluster with the given spec, which causes at least `min_writes` writes."""
+    """A change or fault in a steady cluster with the given spec, which causes at least `min_writes` writes.
+
+    Attributes:
+        deleted_pods: The pods that are deleted from the change on, sorted and once per deletion. None allows any.
+        verify: Makes further assertions about the final state.
+    """
 
     change: Change
     min_writes: int = 4
     spec: dict[str, Any] = field(default_factory=dict)
+    deleted_pods: tuple[str, ...] | None = None
+    verify: Callable[[World], None] = lambda world: None
 
 
 def exceed_quota(world: World) -> None:
@@ -111,9 +119,25 @@ def lose_pod_without_stateful_set(world: World) -> None:
     raise AssertionError("the StatefulSet was not deleted")
 
 
+def verify_removed_claims_are_marked(world: World) -> None:
+    marked = [claim for claim in world.store.all(CLAIM) if annotations(claim).get(MEMBER_STATE) == "removed"]
+    assert {claim["metadata"]["name"] for claim in marked} == {"data-a-3", "data-a-4"}
+
+
+def verify_removed_claims_are_deleted(world: World) -> None:
+    assert {claim["metadata"]["name"] for claim in world.store.all(CLAIM)} == {"data-a-0", "data-a-1", "data-a-2"}
+
+
+EACH_POD_ONCE = ("a-0", "a-1", "a-2")
+
 SCENARIOS = {
     "up": Scenario(lambda world: world.apply(spec(5))),
-    "down": Scenario(lambda world: world.apply(spec(3, storage={"deletionPolicy": "Delete"})), spec={"members": 5}),
+    "down": Scenario(lambda world: world.apply(spec(3)), spec={"members": 5}, verify=verify_removed_claims_are_marked),
+    "down, deleting claims": Scenario(
+        lambda world: world.apply(spec(3, storage={"deletionPolicy": "Delete"})),
+        spec={"members": 5},
+        verify=verify_removed_claims_are_deleted,
+    ),
     "lost volume": Scenario(lambda world: world.lose_claim("a-1")),
     "emptied": Scenario(lambda world: world.wipe("a-1")),
     "corrupt": Scenario(lambda world: world.corrupt("a-1")),
@@ -121,19 +145,20 @@ SCENARIOS = {
     "full, and given more room": Scenario(exceed_and_raise_quota),
     "full, and emptied": Scenario(exceed_quota_and_compact),
     "fragmented": Scenario(fragment_near_quota, min_writes=8),
-    "restart": Scenario(lambda world: world.apply(spec(3, options={"snapshotCount": 5}))),
+    "restart": Scenario(lambda world: world.apply(spec(3, options={"snapshotCount": 5})), deleted_pods=EACH_POD_ONCE),
     "restart request": Scenario(
-        lambda world: world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTART: "1"}}})
+        lambda world: world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTART: "1"}}}),
+        deleted_pods=EACH_POD_ONCE,
     ),
     "scale and restart": Scenario(lambda world: world.apply(spec(1, options={"snapshotCount": 5}))),
-    "larger": Scenario(lambda world: request_larger_volumes(world, expandable=True)),
-    "larger, and a pod goes": Scenario(lose_pod_without_stateful_set, min_writes=1),
+    "larger": Scenario(lambda world: request_larger_volumes(world, expandable=True), deleted_pods=()),
+    "larger, and a pod goes": Scenario(lose_pod_without_stateful_set, min_writes=1, deleted_pods=("a-1",)),
     "larger by replacement": Scenario(lambda world: request_larger_volumes(world, expandable=False)),
-    "3.5 to 3.6": Scenario(upgrade("3.6.16"), spec={"version": "3.5.35"}),
+    "3.5 to 3.6": Scenario(upgrade("3.6.16"), spec={"version": "3.5.35"}, deleted_pods=EACH_POD_ONCE),
     "3.5 to 3.7": Scenario(upgrade_twice, spec={"version": "3.5.35"}),
-    "3.6 to 3.7": Scenario(upgrade("3.7.3"), spec={"version": "3.6.16"}),
+    "3.6 to 3.7": Scenario(upgrade("3.7.3"), spec={"version": "3.6.16"}, deleted_pods=EACH_POD_ONCE),
     "3.6 to 3.7 and back": Scenario(revert_upgrade, spec={"version": "3.6.16"}),
-    "3.7 to 3.6": Scenario(lambda world: request_downgrade(world, "3.6.16")),
+    "3.7 to 3.6": Scenario(lambda world: request_downgrade(world, "3.6.16"), deleted_pods=EACH_POD_ONCE),
     "3.6 to 3.5": Scenario(lambda world: request_downgrade(world, "3.5.35"), spec={"version": "3.6.16"}),
     "3.7 to 3.6 and back": Scenario(cancel_downgrade),
 }
@@ -145,6 +170,13 @@ def check(world: World, recorded: str) -> None:
     assert not world.damaged
     assert world.cluster_id == recorded
     world.close()
+
+
+def check_outcome(world: World, scenario: Scenario) -> None:
+    """Assert what the scenario expects. A needless restart, for example, also ends in a healthy cluster."""
+    if scenario.deleted_pods is not None:
+        assert tuple(sorted(world.deleted_pods)) == scenario.deleted_pods
+    scenario.verify(world)
 
 
 IN_MEMORY: dict[str, Change] = {
@@ -174,6 +206,7 @@ def test_operation_survives_a_crash_after_every_write(name: str) -> None:
         world.tick()
     assert writes >= scenario.min_writes
     check(world, recorded)
+    check_outcome(world, scenario)
 
 
 @pytest.mark.slow
@@ -191,6 +224,7 @@ def test_operation_survives_a_fault_at_any_write(fault: Fault, name: str) -> Non
         scenario.change(world)
         reached = inject_fault_at(world, nth, fault)
         check(world, recorded)
+        check_outcome(world, scenario)
         if not reached:
             assert nth > scenario.min_writes
             return
