@@ -20,15 +20,9 @@ from e2e.framework.backups import (
     wait_restore,
     wait_restore_state,
 )
-from e2e.framework.cluster import Etcd, Manifest, kill_operator
+from e2e.framework.cluster import Etcd, fresh_namespace, kill_operator
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture(scope="module")
-def shared_spec(old_etcd_images: None) -> Manifest:
-    """An older version, so that a backup can seed a cluster of the next one."""
-    return {"version": "3.6.16"}
 
 
 def test_in_place_restore_survives_operator_crash(shared: Etcd, s3: S3Server) -> None:
@@ -68,16 +62,17 @@ def test_restore_rolls_back(shared: Etcd, s3: S3Server, quorum: str) -> None:
     shared.wait_reconciled()
 
 
-def test_backup_seeds_cluster_of_the_next_version_in_another_namespace(
-    shared: Etcd, s3: S3Server, namespace: str
-) -> None:
-    source = location_of(shared, s3, back_up_greeting(shared, s3))
-    other = Etcd(cluster=shared.cluster, namespace=namespace, name="b")
-    apply_s3_secrets(other, s3)
-    spec = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
-    restore(other, "copy", newCluster={"name": "b", "spec": spec}, **{"from": source})
-    wait_restore_state(other, "copy", "Completed")
-    assert other.read("greeting") == "old"
+@pytest.mark.usefixtures("old_etcd_images")
+def test_backup_seeds_cluster_of_the_next_version_in_another_namespace(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create(members=1, version="3.6.16")
+    source = location_of(etcd, s3, back_up_greeting(etcd, s3))
+    with fresh_namespace(etcd.cluster) as namespace:
+        other = Etcd(cluster=etcd.cluster, namespace=namespace, name="b")
+        apply_s3_secrets(other, s3)
+        spec = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
+        restore(other, "copy", newCluster={"name": "b", "spec": spec}, **{"from": source})
+        wait_restore_state(other, "copy", "Completed")
+        assert other.read("greeting") == "old"
 
 
 def test_node_local_backup_is_restored_to_members_on_other_nodes(shared: Etcd) -> None:

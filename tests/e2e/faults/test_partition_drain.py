@@ -23,7 +23,7 @@ from e2e.framework.cluster import (
     transfer_leadership,
 )
 from e2e.framework.members import member_on, resize
-from e2e.framework.writers import run_writers
+from e2e.framework.writers import MIN_WRITES, run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -211,6 +211,7 @@ def test_majority_partition_reports_quorum_loss_and_recovers(
         for node in others:
             reachable.heal(node)
         check_recovered(shared, before)
+    assert len(writers.acknowledged) > MIN_WRITES
     assert not writers.find_lost_keys()
 
 

@@ -2,6 +2,7 @@
 
 A test starts with a cluster that matches its spec, has the key `kept`, and has no events. It must leave the cluster
 healthy. A failed test leaves it in an unknown state, so the next test gets a new one. Any test can therefore run alone.
+Changes to the spec remain. A test that makes one which the others cannot work with must be the last in its file.
 """
 
 from contextlib import ExitStack

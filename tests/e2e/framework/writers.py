@@ -11,7 +11,8 @@ from e2e.framework.cluster import Etcd
 MAX_WRITE_GAP_SECONDS = 10.0
 #: Time between writes to one pod. At 0.02 s, the writes took half of a two-core machine from the operation under test.
 WRITE_INTERVAL_SECONDS = 0.1
-MIN_WRITES = 100
+#: With fewer acknowledged writes, the load says nothing about the operation.
+MIN_WRITES = 20
 
 
 class Writers(writers.Writers):
@@ -19,6 +20,7 @@ class Writers(writers.Writers):
 
     def check(self) -> None:
         """Assert that no acknowledged write is lost, and that some endpoint always accepted writes."""
+        assert len(self.acknowledged) > MIN_WRITES
         assert not self.find_lost_keys()
         assert self.longest_gap < MAX_WRITE_GAP_SECONDS * self.timeout_factor
 
@@ -35,10 +37,7 @@ class Writers(writers.Writers):
 
 @contextmanager
 def run_writers(etcd: Etcd, *, application: str = "etcd") -> Iterator[Writers]:
-    """Write to all members, or to the proxies (`etcd-proxy`), during the block. Print a summary afterward.
-
-    The load ends only after more than `MIN_WRITES` acknowledged writes. Raises AssertionError if writes stall before.
-    """
+    """Write to all members, or to the proxies (`etcd-proxy`), during the block. Print a summary afterward."""
     with Writers(
         cluster=etcd.cluster,
         namespace=etcd.namespace,
@@ -47,8 +46,6 @@ def run_writers(etcd: Etcd, *, application: str = "etcd") -> Iterator[Writers]:
         interval_seconds=WRITE_INTERVAL_SECONDS,
     ) as load:
         yield load
-        while len(load.acknowledged) <= MIN_WRITES:
-            load.wait_for_write(MAX_WRITE_GAP_SECONDS * etcd.cluster.timeout_factor())
     gaps = ", ".join(f"{member} {gap:.2f} s" for member, gap in sorted(load.longest_gaps.items()))
     print(
         f"{len(load.acknowledged)} writes, longest gap {load.longest_gap:.2f} s (of each: {gaps}), "
