@@ -23,6 +23,7 @@ class Replica:
         self.process = process
         self.reconciles: list[dict[str, Any]] = []
         self.log: list[dict[str, Any]] = []
+        self._unstructured_lines: list[str] = []
         self._readers = [asyncio.create_task(self._read_out()), asyncio.create_task(self._read_log())]
 
     def logged(self, event: str) -> int:
@@ -35,10 +36,13 @@ class Replica:
         await until(is_logged, seconds=seconds)
 
     async def end(self, number: signal.Signals) -> int:
+        """Send the signal, and return the exit code. Raises AssertionError if a line of the log was not JSON."""
         self.process.send_signal(number)
         async with asyncio.timeout(20):
             await asyncio.gather(*self._readers)
-            return await self.process.wait()
+            code = await self.process.wait()
+        assert not self._unstructured_lines, "".join(self._unstructured_lines)
+        return code
 
     async def _read_out(self) -> None:
         assert self.process.stdout is not None
@@ -48,7 +52,10 @@ class Replica:
     async def _read_log(self) -> None:
         assert self.process.stderr is not None
         async for line in self.process.stderr:
-            self.log.append(json.loads(line))
+            try:
+                self.log.append(json.loads(line))
+            except json.JSONDecodeError:
+                self._unstructured_lines.append(line.decode())
 
 
 Start = Callable[..., Any]

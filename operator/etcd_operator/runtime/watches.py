@@ -165,12 +165,15 @@ class Watcher:
             )
         )
         await asyncio.wait((monitor_task, kopf_task), return_when=asyncio.FIRST_COMPLETED)
-        if not kopf_task.done():
-            # Report the error now, because this thread may never exit. It holds only its own connections.
-            report_failure(WatchError("Kopf's watches stopped, but Kopf did not exit."))
-            kopf_task.cancel()
         monitor_task.cancel()
-        await kopf_task
+        if kopf_task.done():
+            kopf_task.result()
+            return
+        # Report the error now, because this thread may never exit. It holds only its own connections.
+        report_failure(WatchError("Kopf's watches stopped, but Kopf did not exit."))
+        kopf_task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await kopf_task
 
     async def _monitor_kopf(self) -> None:
         """Update the heartbeat, and return if Kopf keeps running after its watch task has ended.
@@ -179,10 +182,13 @@ class Watcher:
         changes, the watches restart every few seconds, which the tests detect.
         """
         last_running_at = monotonic()  # The task may start and end between two heartbeats.
-        while self._stopped or monotonic() - last_running_at < WATCHES_TASK_TIMEOUT_SECONDS:
+        while True:
             self._last_heartbeat = monotonic()
+            # Look for the task first. The time alone also passes while the process is suspended.
             if any(task.get_name() == WATCHES_TASK for task in asyncio.all_tasks()):
                 last_running_at = self._last_heartbeat
+            elif not self._stopped and self._last_heartbeat - last_running_at >= WATCHES_TASK_TIMEOUT_SECONDS:
+                return
             await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS)
 
     def _registry(self) -> kopf.OperatorRegistry:

@@ -1,12 +1,15 @@
-"""Tests for the credentials of the watches, and for mapping events to queue keys by untrusted labels."""
+"""Tests for the credentials and the supervision of the watches, and for mapping events to keys by untrusted labels."""
 
 import asyncio
 import ssl
+import threading
+import time
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, cast
 
 import aiohttp
+import kopf
 import pytest
 from aiohttp import test_utils, web
 
@@ -15,8 +18,9 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import SECRETS
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLUSTER_LABEL
 from etcd_operator.core.pki.issuing import issue
+from etcd_operator.runtime import watches
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.watches import Watcher
+from etcd_operator.runtime.watches import Watcher, WatchError
 from unit.clients.kube.test_kubeconfig import CA, CLUSTER, NOW, OTHER, encoded, kubeconfig
 
 A = Key("EtcdCluster", "ns", "a")
@@ -25,10 +29,10 @@ NO_API = cast(Kube, None)
 
 async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[Key]:
     keys: list[Key] = []
-    watches = Watcher(
+    watcher = Watcher(
         ("EtcdCluster",), namespaces, cache=WatchCache(NO_API), on_change=keys.append, on_list=lambda: None
     )
-    handler: Any = watches._handler(SECRETS)
+    handler: Any = watcher._handler(SECRETS)
     metadata = {"name": "s", "namespace": "ns", "labels": labels, "resourceVersion": "1"}
     await handler(event={"type": "ADDED", "object": {"metadata": metadata}})
     await asyncio.sleep(0)
@@ -85,3 +89,44 @@ async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypa
         with pytest.raises(aiohttp.ClientConnectionError, match="401"):
             await session.get(url)
         assert (await session.get(url)).status == 200
+
+
+@pytest.fixture
+async def impatient_watcher(monkeypatch: pytest.MonkeyPatch) -> Watcher:
+    """A watcher that gives up on Kopf after 50 ms without its watch task."""
+    monkeypatch.setattr(watches, "HEARTBEAT_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr(watches, "WATCHES_TASK_TIMEOUT_SECONDS", 0.05)
+    return Watcher(("EtcdCluster",), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)
+
+
+async def test_watches_continue_after_the_process_was_suspended(
+    impatient_watcher: Watcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run_with_a_pause(**_: object) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        task.set_name(watches.WATCHES_TASK)
+        await asyncio.sleep(0.02)
+        time.sleep(0.1)  # noqa: ASYNC251 - stops the event loop, as SIGSTOP would
+        await asyncio.sleep(0.02)
+
+    monkeypatch.setattr(kopf, "operator", run_with_a_pause)
+    await impatient_watcher.run()
+
+
+async def test_stuck_kopf_is_reported_without_a_traceback_of_its_thread(
+    impatient_watcher: Watcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    threads: list[threading.Thread] = []
+    uncaught: list[threading.ExceptHookArgs] = []
+
+    async def hang(**_: object) -> None:
+        threads.append(threading.current_thread())
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(kopf, "operator", hang)
+    monkeypatch.setattr(threading, "excepthook", uncaught.append)
+    with pytest.raises(WatchError, match="did not exit"):
+        await impatient_watcher.run()
+    await asyncio.to_thread(threads[0].join)
+    assert not uncaught
