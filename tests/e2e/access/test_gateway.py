@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from e2e.framework.cluster import Etcd
+from e2e.framework.cluster import AVAILABLE_TIMEOUT_SECONDS, Etcd, is_true
 from e2e.framework.rollouts import RESTART
 from e2e.framework.writers import run_writers
 from etcd_operator.core.pki.inspection import inspect
@@ -49,7 +49,8 @@ def restart_with(etcd: Etcd, patch: dict[str, object]) -> None:
 
 def test_patroni_keeps_its_leader_key_through_rolling_restarts(etcd: Etcd, local: LocalCluster, tmp_path: Path) -> None:
     etcd.create(proxy={"replicas": 1}, clients=[{"name": "patroni", "omitCommonName": True}])
-    etcd.wait_reconciled()
+    etcd.wait(lambda observed: is_true(observed, "Ready"), what="a ready proxy", timeout=AVAILABLE_TIMEOUT_SECONDS)
+    etcd.put("kept", "yes")  # Patroni exits if its first connection fails. etcdctl waits for the Service's endpoints.
     wait_for_cluster_version(etcd)
     secret = etcd.secret("client-patroni")
     assert inspect(secret["tls.crt"]).common_name == ""
