@@ -24,6 +24,7 @@ from etcd_operator.controllers.binding.plan.served_data import check_same_data
 from etcd_operator.controllers.binding.state.client_config import (
     EtcdClientConfig,
     was_applied,
+    workload_patch,
 )
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
@@ -73,7 +74,8 @@ def _evaluate(
             " unchanged, and that the feature gate APIServerIdentity is on."
         )
         return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
-    if not pending and ready == total and all(instance.bound and instance.verified for instance in instances):
+    is_settled = not pending or _stays_bound(observed, desired)
+    if is_settled and ready == total and all(instance.bound and instance.verified for instance in instances):
         message = progress if total else f"The API server is scaled to 0. It will use {cluster} when it starts."
         return _Report("Bound", "True", Reason.BOUND, sentences(message, note, describe_disagreement(observed)))
     if pending and desired and observed.workload is not None and _is_checking(observed, desired):
@@ -81,6 +83,16 @@ def _evaluate(
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
     return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
+
+
+def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> bool:
+    """Whether the binding was Bound, and its pending writes leave the workload unchanged.
+
+    Such writes restart no API server. For example, they renew a certificate or retire a stacked etcd.
+    """
+    if desired is None or observed.binding.status.phase != "Bound":
+        return False
+    return observed.workload is None or workload_patch(observed, desired) is None
 
 
 def _with_incident(observed: Observation, report: _Report, incident: StrayWrites | None) -> _Report:
@@ -118,7 +130,7 @@ def build_status(
     previous = observed.binding.status
     pods = _instances(observed, desired)
     report = _evaluate(observed, desired, problem, pods, pending=pending, note=note)
-    converged = report.phase == "Bound" and not note
+    converged = report.phase == "Bound" and not note and not pending
     incident = stray_writes.plan_record(observed, is_blocked=problem is not None).incident
     report = _with_incident(observed, report, incident)
     status = _status(observed, desired, problem, pods, report, _condition_states(report))

@@ -272,6 +272,15 @@ def test_ca_rotation_is_reported_as_rollout(kube: FakeKube, reconcile: Reconcile
     assert [event.split(":")[0] for event in kube.events] == ["Configured", "RollingOut", "Bound"]
 
 
+def test_write_that_restarts_nothing_is_not_reported_as_rollout(kube: FakeKube, reconcile: ReconcileRunner) -> None:
+    reconcile(4)
+    kube.events.clear()
+    kube.put("ApiServerBinding", "b", {**kube.named("ApiServerBinding", "b"), **binding(deletionPolicy="Revert")})
+    reconcile(3)
+    assert kube.named("ApiServerBinding", "b")["metadata"]["finalizers"]
+    assert (bound_reason(kube), kube.events) == ("Bound", [])
+
+
 @pytest.mark.parametrize("edited", ["--etcd-servers=http://127.0.0.1:1", "--etcd-prefix=/of-another"])
 def test_only_recent_drift_is_corrected_without_comparison(
     kube: FakeKube, reconcile: ReconcileRunner, edited: str

@@ -478,6 +478,32 @@ def test_stacked_etcd_is_retired_only_after_every_api_server_has_left_it(migrati
     assert sum(event.startswith("StackedEtcdRetired") for event in migration.host.events) == 1
 
 
+@pytest.mark.parametrize("change", ["migration ends", "certificate is renewed", "stacked etcd is retired"])
+def test_binding_stays_bound_while_agents_restart_no_api_server(standby: Migration, change: str) -> None:
+    """`kubectl etcd migrate retire`, the alerts and the GitOps health checks all read the phase."""
+    standby.fence()
+    standby.open()
+    standby.run()
+    standby.bind(0)
+    standby.tenant.down.add("n1")
+    standby.run()
+    standby.tenant.down.clear()
+    standby.run(0 if change == "migration ends" else 40)
+    if change == "certificate is renewed":
+        standby.host.put("Secret", "a-client", hosted.secret(hosted.ACCESS | {"tls.key": b"renewed"}))
+    elif change == "stacked etcd is retired":
+        standby.bind(0, stackedEtcd="Retire")
+    standby.tenant.completed.clear()
+
+    for _ in range(40):
+        standby.run(1)
+        assert (standby.binding.status["phase"], standby.binding.condition("Bound").status) == ("Bound", "True")
+        has_retired_all = sum(task.retire_stacked_etcd for task in standby.tenant.completed) == len(NODES)
+        assert has_retired_all or "stackedEtcd" not in standby.binding.status
+    assert len(standby.tenant.completed) == len(NODES)
+    assert standby.tenant.restarts == list(NODES)
+
+
 def test_plain_binding_of_stacked_control_plane_points_to_migration(migration: Migration) -> None:
     migration.bind(1, acceptDifferentData=True)
     assert "EtcdMigration" in migration.binding.condition("Bound").message
