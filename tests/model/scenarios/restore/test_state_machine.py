@@ -219,10 +219,11 @@ class Restores(RuleBasedStateMachine):
         self.api.writes_until_crash = None
         for _ in range(40):
             writes = len(self.api.writes)
-            for name in NAMES:
-                self.reconcile(name)
+            # The controller runs last. A round without writes then means that it has seen every change.
             self.complete_snapshots()
             self.advance_cluster()
+            for name in NAMES:
+                self.reconcile(name)
             if len(self.api.writes) == writes and self._request() is None:
                 break
         left = [restore for name in NAMES if (restore := self._get_restore(name))]
