@@ -16,7 +16,7 @@ import requests
 
 from devtools.s3_server import S3Server
 from e2e.framework.backups import apply_backup, apply_s3_secrets, restore, s3_store, wait_backup_state
-from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace
+from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
 from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
 
@@ -25,6 +25,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.journey, pytest.mark.filterwarnings(
 SHOP = "/api/v1/namespaces/shop"
 CONFIG_MAPS = f"{SHOP}/configmaps"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/shop/deployments"
+# kube-apiserver has an etcd client for each resource. After an outage, each client waits for its own gRPC backoff,
+# which can be nearly as long as the outage. A request waits for the client of its resource.
+RECONNECT_TIMEOUT_SECONDS = 30.0
 
 
 @dataclass(kw_only=True, slots=True)
@@ -111,8 +114,12 @@ def hosted(etcd: Etcd) -> HostedApiServer:
 
 
 def send_request(hosted: HostedApiServer, method: str, path: str, **body: object) -> Manifest:
-    """Send a request to any ready API server. Raises requests.RequestException."""
-    response = hosted.request(next(iter(hosted.pods().values())), method, path, json=body or None)
+    """Wait for a ready API server, and send it one request. Raises requests.RequestException."""
+    pods = hosted.cluster.wait_for(
+        lambda pods: any(map(is_ready_pod, pods.values())), "pods", hosted.namespace, labels=LABELS, what="a ready pod"
+    )
+    address = next(pod["status"]["podIP"] for pod in pods.values() if is_ready_pod(pod))
+    response = hosted.request(address, method, path, json=body or None, timeout=RECONNECT_TIMEOUT_SECONDS)
     response.raise_for_status()
     manifest: Manifest = response.json()
     return manifest
