@@ -86,9 +86,10 @@ def _evaluate(
 
 
 def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> bool:
-    """Whether the binding was Bound, and its pending writes leave the workload unchanged.
+    """Whether the binding was Bound, and none of its pending writes changes a workload.
 
-    Such writes restart no API server. For example, they renew a certificate or retire a stacked etcd.
+    Then the state of the instances alone decides the phase. Such writes renew a certificate or retire a stacked etcd,
+    for example. A kubeadm target has no workload, so its binding stays Bound until an instance is outdated or unready.
     """
     if desired is None or observed.binding.status.phase != "Bound":
         return False
