@@ -1,10 +1,15 @@
 """Fixtures for all simulator tests."""
 
 import logging
+import os
 from collections.abc import Iterator
+from contextlib import nullcontext
+from pathlib import Path
 
 import pytest
 import structlog
+
+from model.recording import record
 
 
 @pytest.fixture(autouse=True)
@@ -16,3 +21,10 @@ def silence_operator_log() -> Iterator[None]:
     )
     yield
     structlog.configure(**previous)
+
+
+@pytest.fixture(autouse=True)
+def record_behavior(request: pytest.FixtureRequest) -> Iterator[None]:
+    directory = os.environ.get("MODEL_RECORDING")
+    with record(Path(directory), request.node.nodeid) if directory else nullcontext():
+        yield
