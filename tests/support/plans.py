@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, Plan
-from etcd_operator.controllers.cluster.plan.phases import plan
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, Plan
+from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import live, make_state, with_object
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan.common.steps import Outcome
-from etcd_operator.controllers.cluster.plan.findings import collect_findings
-from etcd_operator.controllers.cluster.plan.phases import plan
+from etcd_operator.controllers.cluster.operations.common.steps import Outcome
+from etcd_operator.controllers.cluster.operations.findings import collect_findings
+from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import Observation

@@ -18,7 +18,7 @@ import pytest
 
 from etcd_operator.agent.datadir.protobuf import encode_fields
 from etcd_operator.agent.datadir.wal import Kind, Log, frame
-from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import recovery_pod
+from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import recovery_pod
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.core.etcd.config import recovery_file
 from etcd_operator.core.etcd.errors import EtcdError

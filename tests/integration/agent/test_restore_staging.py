@@ -14,14 +14,14 @@ import pytest
 from aetcd import rpc
 
 from etcd_operator.api.store import Store
-from etcd_operator.controllers.cluster.plan.restore.rollback import diagnose_rollback_pod
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.helpers.recovery_pod import bump_pod
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import (
+from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import bump_pod
+from etcd_operator.controllers.cluster.operations.restore.rollback import diagnose_rollback_pod
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     StagingTarget,
     build_staging_pod,
     rollback_pod,
 )
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Recovery, Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import store_access

@@ -18,7 +18,7 @@ from etcd_operator.agent.restore.relay import Relay, application
 from etcd_operator.agent.restore.snapshot_file import import_snapshot
 from etcd_operator.agent.store.backends import Folder
 from etcd_operator.api.store import SnapshotFile, Store
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import StagingTarget, build_staging_pod
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import StagingTarget, build_staging_pod
 from etcd_operator.controllers.cluster.resources.records import Restore
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.store_access import store_access, with_import

@@ -11,7 +11,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, resource_of
 from etcd_operator.controllers.cluster.execute.admission import check_deletion, check_replacement
-from etcd_operator.controllers.cluster.plan.common.steps import CheckDeletion, CheckReplacement
+from etcd_operator.controllers.cluster.operations.common.steps import CheckDeletion, CheckReplacement
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
 from etcd_operator.core.kube.names import Manifest
 from support.builders import make_desired

@@ -6,9 +6,9 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from etcd_operator.api.migration import MIGRATION_LABEL
-from etcd_operator.controllers.cluster.resources.helpers.relay_pod import RELAY_CONTAINER
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import FINISH_CONTAINER
-from etcd_operator.controllers.cluster.resources.helpers.volume_pod import LOG_READER_CONTAINER
+from etcd_operator.controllers.cluster.operations.common.volume_pod import LOG_READER_CONTAINER
+from etcd_operator.controllers.cluster.operations.restore.relay_pod import RELAY_CONTAINER
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import FINISH_CONTAINER
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.names import BOOTSTRAP_GUARD, CERTIFICATES_REFRESHED, Manifest
 from etcd_operator.core.kube.timestamps import timestamp

@@ -18,10 +18,11 @@ from etcd_operator.controllers.backup.resources import (
     build_save_job,
     job_settings,
 )
+from etcd_operator.controllers.cluster.operations.common.volume_pod import build_cleanup_pod
+from etcd_operator.controllers.cluster.operations.recovery import recovery_pod
+from etcd_operator.controllers.cluster.operations.restore import staging_pod
+from etcd_operator.controllers.cluster.operations.restore.relay_pod import relay_pod
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.helpers import recovery_pod, staging_pod
-from etcd_operator.controllers.cluster.resources.helpers.relay_pod import relay_pod
-from etcd_operator.controllers.cluster.resources.helpers.volume_pod import build_cleanup_pod
 from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deployment
 from etcd_operator.controllers.cluster.resources.records import Recovery, Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set

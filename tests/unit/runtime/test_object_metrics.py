@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from etcd_operator.controllers.cluster.plan.common.steps import Outcome
-from etcd_operator.controllers.cluster.plan.phases import plan
+from etcd_operator.controllers.cluster.operations.common.steps import Outcome
+from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.metrics import Metrics

@@ -15,7 +15,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import LeadershipLost
 from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, parse_backend_servers, servers_to_drain
-from etcd_operator.controllers.cluster.plan.common.steps import RemoveMember
+from etcd_operator.controllers.cluster.operations.common.steps import RemoveMember
 from etcd_operator.core.etcd.model import Endpoint
 from support.builders import answer, edited, make_desired, make_state, observation
 from support.proxies import proxied

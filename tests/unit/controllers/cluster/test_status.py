@@ -9,9 +9,16 @@ import pytest
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete, Operation, Outcome, Plan, RecordBootstrap
-from etcd_operator.controllers.cluster.plan.phases import plan
-from etcd_operator.controllers.cluster.plan.restore.request import bootstrap_history_entry
+from etcd_operator.controllers.cluster.operations.common.steps import (
+    Apply,
+    Delete,
+    Operation,
+    Outcome,
+    Plan,
+    RecordBootstrap,
+)
+from etcd_operator.controllers.cluster.operations.order import plan
+from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.report import has_changed

@@ -7,7 +7,7 @@ from etcd_operator.controllers.cluster.controller.confirmation import (
     needs_confirmation,
     starts_creation,
 )
-from etcd_operator.controllers.cluster.plan.common.steps import Plan, Step
+from etcd_operator.controllers.cluster.operations.common.steps import Plan, Step
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 

@@ -13,9 +13,9 @@ The step that records the cluster ID at the end of the bootstrap is always confi
 """
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan import bootstrap, deletion, workload
-from etcd_operator.controllers.cluster.plan.access import client_secrets, proxy
-from etcd_operator.controllers.cluster.plan.common.steps import (
+from etcd_operator.controllers.cluster.operations.access import client_secrets, proxy
+from etcd_operator.controllers.cluster.operations.bootstrap import rules as bootstrap
+from etcd_operator.controllers.cluster.operations.common.steps import (
     Annotate,
     Apply,
     IssueCA,
@@ -24,9 +24,11 @@ from etcd_operator.controllers.cluster.plan.common.steps import (
     SetFinalizers,
     Step,
 )
-from etcd_operator.controllers.cluster.plan.dependencies import Rule
-from etcd_operator.controllers.cluster.plan.storage import claims
-from etcd_operator.controllers.cluster.plan.tls import reload
+from etcd_operator.controllers.cluster.operations.deletion import rules as deletion
+from etcd_operator.controllers.cluster.operations.dependencies import Rule
+from etcd_operator.controllers.cluster.operations.storage import claims
+from etcd_operator.controllers.cluster.operations.tls import reload
+from etcd_operator.controllers.cluster.operations.workload import rules as workload
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import assert_never
 
-from etcd_operator.controllers.cluster.plan.common import steps
+from etcd_operator.controllers.cluster.operations.common import steps
 from etcd_operator.controllers.cluster.state.members import Membership
 from etcd_operator.controllers.cluster.state.observation import DefragmentResult, Observation
 from etcd_operator.core.etcd.errors import EtcdError

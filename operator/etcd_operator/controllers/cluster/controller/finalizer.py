@@ -1,4 +1,4 @@
-"""Finishes the deletion of an EtcdCluster. `plan.deletion` explains how a cluster is prepared for it.
+"""Finishes the deletion of an EtcdCluster. `operations.deletion` explains how a cluster is prepared for it.
 
 The first finalizer waits until no binding uses the cluster, and then applies `spec.storage.deletionPolicy`. It never
 waits in a terminating namespace. Nothing here parses the spec or contacts a member.

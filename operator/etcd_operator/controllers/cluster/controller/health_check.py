@@ -9,7 +9,7 @@ pod reports that without a health check.
 from collections.abc import Mapping
 from dataclasses import replace
 
-from etcd_operator.controllers.cluster.plan.maintenance.triggers import Thresholds
+from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 
 #: The database size counts as changed when it crosses a multiple of this fraction of the quota.

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
-from etcd_operator.controllers.cluster.plan.healing.grace_period import timer_deadlines
-from etcd_operator.controllers.cluster.plan.maintenance.defragmentation import defragmentation_deadlines
-from etcd_operator.controllers.cluster.plan.tls.reload import time_until_second_refresh
+from etcd_operator.controllers.cluster.operations.common.steps import Operation, Plan
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import defragmentation_deadlines
+from etcd_operator.controllers.cluster.operations.healing.grace_period import timer_deadlines
+from etcd_operator.controllers.cluster.operations.tls.reload import time_until_second_refresh
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation

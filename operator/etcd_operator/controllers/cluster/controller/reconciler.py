@@ -51,7 +51,7 @@ from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, P
 from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
-from etcd_operator.controllers.cluster.plan.common.rejections import (
+from etcd_operator.controllers.cluster.operations.common.rejections import (
     ETCD_TRANSIENT_SECONDS,
     STATUS_WRITE,
     TRANSIENT_SECONDS,
@@ -60,12 +60,12 @@ from etcd_operator.controllers.cluster.plan.common.rejections import (
     summarize,
     write_of,
 )
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, Operation, Outcome, Plan
-from etcd_operator.controllers.cluster.plan.deletion import sync_finalizer
-from etcd_operator.controllers.cluster.plan.findings import collect_findings
-from etcd_operator.controllers.cluster.plan.maintenance.triggers import Thresholds
-from etcd_operator.controllers.cluster.plan.phases import decide
-from etcd_operator.controllers.cluster.plan.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, Operation, Outcome, Plan
+from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
+from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
+from etcd_operator.controllers.cluster.operations.findings import collect_findings
+from etcd_operator.controllers.cluster.operations.order import decide
+from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS
 from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error

@@ -4,7 +4,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden
 from etcd_operator.clients.kube.resources import PVCS, RESOURCEQUOTAS, resource_of
 from etcd_operator.controllers.cluster.execute.resource_quota import Usage, exceeded_quota, requested_above_quota
-from etcd_operator.controllers.cluster.plan.common.steps import Check, CheckApply, CheckDeletion, CheckReplacement
+from etcd_operator.controllers.cluster.operations.common.steps import Check, CheckApply, CheckDeletion, CheckReplacement
 
 
 async def run_check(kube: Kube, check: Check) -> None:

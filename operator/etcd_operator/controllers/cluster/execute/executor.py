@@ -1,4 +1,4 @@
-"""Executes a plan's steps against Kubernetes and etcd. All decisions are made in `plan`.
+"""Executes a plan's steps against Kubernetes and etcd. All decisions are made in `operations`.
 
 Each step is one request that identifies the object it was planned for. The operator can therefore crash before or
 after any step, and can repeat it.
@@ -27,7 +27,7 @@ from etcd_operator.clients.kube.resources import (
     resource_of,
 )
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
-from etcd_operator.controllers.cluster.plan.common import steps
+from etcd_operator.controllers.cluster.operations.common import steps
 from etcd_operator.controllers.cluster.resources.certificate_requests import certificate_request
 from etcd_operator.controllers.cluster.resources.secrets import (
     ca_common_name,

@@ -1,4 +1,4 @@
-"""Reads the CA claims of the EtcdClusters in other namespaces. See `state.ca_claims`."""
+"""Reads the CA claims of the EtcdClusters in other namespaces. See `operations.tls.ca_claims`."""
 
 from collections.abc import Iterator, Sequence
 
@@ -9,7 +9,7 @@ from etcd_operator.api.cluster.tls import CAClaim
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import OWN_KINDS
-from etcd_operator.controllers.cluster.state.ca_claims import competes
+from etcd_operator.controllers.cluster.operations.tls.ca_claims import competes
 from etcd_operator.controllers.cluster.state.observation import RivalClaim
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject

@@ -172,7 +172,7 @@ class PlacementObserver:
 def _unhealthy_members(names: Names, objects: Objects) -> list[str]:
     """Return the members whose pod is missing, terminating or not ready, or whose claim is marked as abandoned.
 
-    `plan.healing.replacement` sets that mark when it gives up on a member whose node is unavailable.
+    `operations.healing.replacement` sets that mark when it gives up on a member whose node is unavailable.
     """
     members = {*names.members(objects.replicas(names) or 0), *objects.pods}
     abandoned = {

@@ -308,7 +308,7 @@ def with_extra_metadata(desired: DesiredCluster, kind: str, metadata: Manifest) 
     extra = desired.object_metadata.of_kind(kind)
     annotations = dict(extra.annotations)
     if kind in ("PersistentVolumeClaim", "Secret"):
-        # Server-side apply does not remove their obsolete keys. See `plan.metadata`.
+        # Server-side apply does not remove their obsolete keys. See `operations.workload.metadata`.
         keys = {EXTRA_LABELS: extra.labels, EXTRA_ANNOTATIONS: extra.annotations}
         annotations |= {name: ",".join(sorted(values)) for name, values in keys.items() if values}
     additions = {"labels": extra.labels, "annotations": annotations}

@@ -103,7 +103,7 @@ class RevertedRollout:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Hibernation:
-    """The stored state of a hibernation. See `plan.hibernation`.
+    """The stored state of a hibernation. See `operations.hibernation`.
 
     Attributes:
         started_at: During Resuming, when the StatefulSet was observed to have replicas again. "" until then.

@@ -1,6 +1,7 @@
 """Describes the certificates that a cluster needs, and builds their Secrets.
 
-There are two CAs, one for each side (peer and client). `core.pki` issues certificates, and `plan.tls` decides when.
+There are two CAs, one for each side (peer and client). `core.pki` issues certificates, and `operations.tls` decides
+when.
 """
 
 import base64

@@ -1,4 +1,4 @@
-"""Derives the `ClusterState` from an `Observation`, once per observation, for use by both `plan` and `status`."""
+"""Derives the `ClusterState` from an `Observation`, once per observation, for use by both `operations` and `status`."""
 
 from dataclasses import dataclass
 from typing import Self

@@ -1,4 +1,4 @@
-"""Decides what the deletion of an EtcdCluster waits for and removes. `plan.deletion` explains the design.
+"""Decides what the deletion of an EtcdCluster waits for and removes. `operations.deletion` explains the design.
 
 These functions take the EtcdCluster unparsed, so that one that the operator cannot parse is still deleted correctly.
 """

@@ -1,4 +1,4 @@
-"""The data that one reconcile observes about an EtcdCluster. It is the only input of `plan` and `status`."""
+"""The data that one reconcile observes about an EtcdCluster. It is the only input of `operations` and `status`."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -287,7 +287,7 @@ class Observation:
     resize_rejections: Mapping[str, ResizeRejection] = field(default_factory=dict)
     #: The API server's dry-run rejections of the pod template, by spec revision. See `observe.template_check`.
     template_rejections: Mapping[str, str] = field(default_factory=dict)
-    #: The members whose pod has not been created from a new template in time. See `plan.revert`.
+    #: The members whose pod has not been created from a new template in time. See `operations.rollout.revert`.
     overdue_pods: frozenset[str] = frozenset()
     #: During a CA rotation, the result of a handshake with each member, using a certificate from the newest CA.
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)

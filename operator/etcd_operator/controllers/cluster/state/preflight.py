@@ -196,7 +196,7 @@ def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> 
 def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
     """Report CA Secrets that contain the CA of another cluster.
 
-    If the members already trust a CA, nothing is reported, because `plan.tls` keeps the trusted CA.
+    If the members already trust a CA, nothing is reported, because `operations.tls` keeps the trusted CA.
     """
     for side in tls_sides(desired):
         name = ca_secret_name(desired, side)

@@ -7,7 +7,7 @@ restore in which all members stop and then start with the restored data.
 from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.plan.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.findings import Findings
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import migration_fences, stale_fences

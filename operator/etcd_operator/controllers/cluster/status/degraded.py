@@ -1,8 +1,8 @@
 """Computes the Degraded condition, which reports problems that need attention even if clients are served."""
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.plan.common.findings import Findings
-from etcd_operator.controllers.cluster.plan.common.steps import Outcome
+from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.steps import Outcome
 from etcd_operator.controllers.cluster.resources.secrets import tls_sides
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read

@@ -9,8 +9,8 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.plan.common import steps
-from etcd_operator.controllers.cluster.plan.common.steps import Operation, Plan
+from etcd_operator.controllers.cluster.operations.common import steps
+from etcd_operator.controllers.cluster.operations.common.steps import Operation, Plan
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.problem import sentences

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.plan.common.findings import Findings
-from etcd_operator.controllers.cluster.plan.common.steps import (
+from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.steps import (
     Annotate,
     CommitDatabase,
     Delete,
@@ -28,7 +28,7 @@ def progressing_condition(state: ClusterState, findings: Findings, outcome: Outc
     """Return the result of the first check that applies.
 
     A rejected write that does not block the current operation is only appended to the message. It must not change the
-    condition's reason, because `plan.rollout` reads the reason to recognize a rolling restart.
+    condition's reason, because `operations.rollout` reads the reason to recognize a rolling restart.
     """
     condition = (
         _check_preconditions(state, findings, outcome)

@@ -22,10 +22,10 @@ from etcd_operator.api.cluster.status import (
     MemberStatus,
 )
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.cluster.plan.common.findings import Findings
-from etcd_operator.controllers.cluster.plan.common.steps import Outcome
+from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.steps import Outcome
+from etcd_operator.controllers.cluster.operations.tls.ca_claims import ca_claims
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
-from etcd_operator.controllers.cluster.state.ca_claims import ca_claims
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
 from etcd_operator.controllers.cluster.state.fence import migration_fences

@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError, Unavailable
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
-from etcd_operator.controllers.cluster.plan.common.steps import Delete, Outcome
+from etcd_operator.controllers.cluster.operations.common.steps import Delete, Outcome
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
 from etcd_operator.runtime.clock import Clock

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 import yaml
 
-from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.helpers.staging_pod import (
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     SOURCE_CONTAINER,
     StagingTarget,
     rollback_pod,
 )
+from etcd_operator.controllers.cluster.resources.config_map import config_map
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored
 from etcd_operator.controllers.cluster.resources.secrets import (
     client_endpoints,

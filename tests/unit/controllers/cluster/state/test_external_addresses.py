@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.controllers.cluster.plan.access import proxy
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, Delete
+from etcd_operator.controllers.cluster.operations.access import proxy
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete
 from etcd_operator.controllers.cluster.resources.services import member_services
 from etcd_operator.controllers.cluster.state.external_addresses import (
     discover_external_sans,

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from etcd_operator.api.cluster.tls import CAClaim
-from etcd_operator.controllers.cluster.plan.common.steps import Apply, IssueCA, Outcome, Plan
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.secrets import peer_leaf
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import Observation

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from etcd_operator.controllers.cluster.plan.common.steps import AddMember, Annotate, Apply, FillLog, MoveLeader
-from etcd_operator.controllers.cluster.plan.rollout import describe_rolling_restart
+from etcd_operator.controllers.cluster.operations.common.steps import AddMember, Annotate, Apply, FillLog, MoveLeader
+from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart
 from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, with_frequent_snapshots
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.errors import ErrorKind
@@ -24,7 +24,7 @@ from support.builders import (
 from support.plans import only_step, plan_for
 from support.records import record_fields
 from support.status import status_for
-from unit.controllers.cluster.plan.test_rollout import apply_next_plan, simulate_restart, sync_objects
+from unit.controllers.cluster.operations.test_rollout import apply_next_plan, simulate_restart, sync_objects
 
 TLS = {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}}
 

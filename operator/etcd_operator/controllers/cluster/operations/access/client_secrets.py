@@ -1,0 +1,127 @@
+"""Creates and deletes the Secrets of `spec.clients`, including their copies in other namespaces.
+
+These rules run after the rules for the members, so that a problem with a client Secret never delays work on etcd. The
+EtcdCluster gets a finalizer before the first copy is created, and keeps the finalizer until the last copy is deleted.
+"""
+
+from collections.abc import Iterable
+
+from etcd_operator.api.cluster.access import ClientAccess
+from etcd_operator.controllers.cluster.operations.common.steps import (
+    ClientStep,
+    CopySecret,
+    Delete,
+    DeleteCopy,
+    Plan,
+    SetFinalizers,
+    Step,
+)
+from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_certificate_steps
+from etcd_operator.controllers.cluster.resources.secrets import client_copy, endpoint_data, named_client_leaf
+from etcd_operator.controllers.cluster.state.access_control import clients_with_certificates
+from etcd_operator.controllers.cluster.state.clients import (
+    allowed_copies,
+    clients_by_name,
+    has_copies_finalizer,
+    is_own_copy,
+    obsolete_copies,
+    refused_clients,
+)
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.observation import NamespacedName
+from etcd_operator.controllers.cluster.state.records.cluster import is_owned
+from etcd_operator.core.kube.compare import is_satisfied
+from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER
+from etcd_operator.core.kube.secrets import with_secret_type
+
+COPIED_SECRET_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoints")
+
+
+def sync_client_secrets(state: ClusterState) -> Plan | None:
+    """Issue and renew the client Secrets in the cluster's namespace, and delete those of removed or refused clients."""
+    observed, desired = state.observed, state.desired
+    if not desired.bootstrapped:
+        return None
+    clients, refused = clients_by_name(state), refused_clients(state)
+    steps = [step for client in clients_with_certificates(state) for step in _client_secret_steps(state, client)]
+    for name, live in observed.objects.secrets.items():
+        client = desired.names.client_of_secret(name)
+        if client is None or not is_owned(observed, live):
+            continue
+        if client not in clients:
+            steps.append(Delete.of(live, f"Client {client} is no longer listed in spec.clients."))
+        elif client in refused:
+            steps.append(Delete.of(live, f"Client {client} is refused, because another etcd user has its name."))
+    return Plan.if_any(steps)
+
+
+def _client_secret_steps(state: ClusterState, client: ClientAccess) -> Iterable[Step]:
+    observed, desired = state.observed, state.desired
+    request = named_client_leaf(desired, client)
+    if request.secret in observed.client_secrets.name_conflicts:
+        return ()
+    # A new client's Secret is created only after the default client Secret exists. Existing Secrets are still renewed.
+    if not {request.secret, desired.names.client_access} & observed.objects.secrets.keys():
+        return ()
+    steps = leaf_certificate_steps(observed, desired, request, endpoint_data(desired))
+    return steps or correct_secret_metadata(observed, desired, request.secret)
+
+
+def add_copies_finalizer(state: ClusterState) -> Plan | None:
+    """Add the finalizer before the first Secret is copied to another namespace."""
+    cluster = state.observed.cluster
+    if has_copies_finalizer(cluster) or not state.desired.bootstrapped or not allowed_copies(state):
+        return None
+    if cluster.metadata.deletion_timestamp:  # The API server accepts no new finalizers.
+        return None
+    finalizers = (*cluster.metadata.finalizers, CLIENT_COPIES_FINALIZER)
+    return Plan.of(SetFinalizers.of(cluster, finalizers, "Secrets will be copied to other namespaces."))
+
+
+def sync_secret_copies(state: ClusterState) -> Plan | None:
+    """Write the Secret copies that are missing or outdated, and delete those that should not exist."""
+    observed, desired = state.observed, state.desired
+    if not desired.bootstrapped or not has_copies_finalizer(observed.cluster):
+        return None
+    steps: list[ClientStep] = []
+    for target, client in allowed_copies(state).items():
+        data = observed.objects.secret_data(desired.names.client_secret(client))
+        live = observed.client_secrets.copies.get(target)
+        if not set(COPIED_SECRET_KEYS) <= data.keys() or _must_skip_copy(state, target):
+            continue
+        copy = client_copy(desired, client, target[0], {key: data[key] for key in COPIED_SECRET_KEYS})
+        if live is None or not is_satisfied(copy, live.raw):
+            reason = f"Copying Secret {target[1]} to namespace {target[0]} for client {client}."
+            copy = with_secret_type(copy, live.raw if live else None)
+            steps.append(CopySecret(manifest=copy, uid=live.uid if live else "", reason=reason))
+    for target, reason in obsolete_copies(state).items():
+        if not _must_skip_copy(state, target):
+            uid = observed.client_secrets.copies[target].uid
+            steps.append(DeleteCopy(target=target, uid=uid, reason=reason))
+    return Plan.if_any(steps)
+
+
+def _must_skip_copy(state: ClusterState, target: NamespacedName) -> bool:
+    """Whether the target Secret is unowned or terminating, or a write to it was recently rejected."""
+    observed, live = state.observed, state.observed.client_secrets.copies.get(target)
+    if live is not None and (not is_own_copy(observed, live) or live.is_terminating):
+        return True
+    refusal = observed.client_secrets.refusals.get(target)
+    return refusal is not None and observed.at < refusal.retry_at
+
+
+def remove_copies_finalizer(state: ClusterState) -> Plan | None:
+    """Remove the finalizer once it is confirmed that no copies exist and none are desired."""
+    observed = state.observed
+    copies = [live for live in observed.client_secrets.copies.values() if is_own_copy(observed, live)]
+    if (
+        not has_copies_finalizer(observed.cluster)
+        or copies
+        or observed.client_secrets.list_error
+        or allowed_copies(state)
+    ):
+        return None
+    finalizers = tuple(
+        finalizer for finalizer in observed.cluster.metadata.finalizers if finalizer != CLIENT_COPIES_FINALIZER
+    )
+    return Plan.of(SetFinalizers.of(observed.cluster, finalizers, "No Secret copies remain in other namespaces."))

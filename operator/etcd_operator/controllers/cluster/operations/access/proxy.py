@@ -1,0 +1,129 @@
+"""Maintains the proxy (HAProxy in front of the members), the per-member Services and the NetworkPolicies.
+
+The rules for the proxy run after the rules for the members, so that a problem with the proxy never delays work on etcd.
+"""
+
+from collections.abc import Iterator
+
+from etcd_operator.controllers.cluster.operations.common.drift import apply_steps
+from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan
+from etcd_operator.controllers.cluster.resources.network_policies import network_policies
+from etcd_operator.controllers.cluster.resources.proxy import (
+    members_service,
+    proxy_config_map,
+    proxy_deployment,
+    proxy_disruption_budget,
+    proxy_secret,
+    proxy_template_problems,
+)
+from etcd_operator.controllers.cluster.resources.services import member_services
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.operator_rollout import (
+    must_keep_proxy_templates,
+    proxy_config_map_with_source,
+    proxy_login,
+)
+from etcd_operator.controllers.cluster.state.external_addresses import may_be_used_by_api_server
+from etcd_operator.controllers.cluster.state.records.cluster import is_owned
+from etcd_operator.core.kube.names import proxy_selector
+from etcd_operator.core.kube.views import KubeObject
+
+
+def sync_proxy(state: ClusterState) -> Plan | None:
+    """Apply missing or changed proxy objects. The Deployment comes after the objects that its pods use.
+
+    An operator upgrade can change the proxy's ConfigMap and Deployment. Such a change is held back until the upgrade's
+    rollout has reached this cluster and its members have restarted. See `state.desired.operator_rollout`.
+    """
+    observed, desired = state.observed, state.desired
+    if proxy_template_problems(desired.proxy):
+        return None  # The proxies keep their settings. The status reports the problems.
+    login = proxy_login(observed)
+    is_held = must_keep_proxy_templates(observed, desired)
+    config = None if is_held else proxy_config_map_with_source(desired)
+    deployment = None if is_held else proxy_deployment(desired, login)
+    prerequisites = (
+        *apply_steps(state, observed.objects.secrets, [proxy_secret(desired, login)]),
+        *apply_steps(state, observed.objects.config_maps, [config]),
+        *apply_steps(state, observed.objects.services, [members_service(desired)]),
+    )
+    if prerequisites:
+        return Plan(steps=prerequisites)
+    steps = (
+        *apply_steps(state, observed.objects.deployments, [deployment]),
+        *apply_steps(state, observed.objects.disruption_budgets, [proxy_disruption_budget(desired)]),
+    )
+    return Plan.if_any(steps)
+
+
+def sync_member_services(state: ClusterState) -> Plan | None:
+    """Maintain a Service for each externally exposed member, and delete the other per-member Services.
+
+    A removed member's Service is kept while an API server still lists the Service's port as an etcd endpoint. Otherwise
+    another Service could take the port and receive that API server's requests. The kept Service answers no requests.
+    """
+    desired, live = state.desired, state.observed.objects.services
+    wanted = member_services(desired)
+    names = {service["metadata"]["name"] for service in wanted}
+    deletions = (
+        Delete.of(service, "It no longer exposes a member.")
+        for name, service in live.items()
+        if desired.names.member_of_service(name) and name not in names and is_owned(state.observed, service)
+        if not may_be_used_by_api_server(state.observed, service)
+    )
+    steps = (*apply_steps(state, live, wanted), *deletions)
+    return Plan.if_any(steps)
+
+
+def sync_network_policies(state: ClusterState) -> Plan | None:
+    """Apply the NetworkPolicies.
+
+    This rule runs before any member is restarted or replaced for being unhealthy, because a missing policy can be the
+    cause. If the API server rejects a policy, the other rules still run.
+    """
+    return Plan.if_any(apply_steps(state, state.observed.objects.network_policies, network_policies(state.desired)))
+
+
+def remove_proxy(state: ClusterState) -> Plan | None:
+    """Delete unneeded proxy objects and NetworkPolicies. A disabled proxy stays while the client Service selects it."""
+    desired = state.desired
+    live = state.observed.objects.services.get(desired.names.client_service)
+    if not desired.proxy.enabled and live and live.spec.get("selector") == proxy_selector(desired.names.name):
+        return None
+    wanted = {
+        (manifest["kind"], manifest["metadata"]["name"])
+        for manifest in (
+            proxy_secret(desired, state.observed.fresh_login),
+            proxy_config_map(desired),
+            members_service(desired),
+            proxy_deployment(desired, state.observed.fresh_login),
+            proxy_disruption_budget(desired),
+            *network_policies(desired),
+        )
+        if manifest is not None
+    }
+    return Plan.if_any(
+        Delete.of(manifest, "It is no longer needed.")
+        for manifest in _owned_objects(state)
+        if (manifest.kind, manifest.name) not in wanted
+    )
+
+
+def _owned_objects(state: ClusterState) -> Iterator[KubeObject]:
+    """Yield the existing proxy objects and NetworkPolicies that this EtcdCluster owns."""
+    objects, names = state.observed.objects, state.desired.names
+    candidates = (
+        (objects.deployments, names.proxy),
+        (objects.disruption_budgets, names.proxy),
+        (objects.network_policies, names.proxy),
+        (objects.network_policies, names.members_policy),
+        (objects.network_policies, names.etcdctl_policy),
+        (objects.network_policies, names.restore_policy),
+        (objects.config_maps, names.proxy),
+        (objects.secrets, names.proxy),
+        (objects.services, names.members_service),
+    )
+    for kind, name in candidates:
+        live = kind.get(name)
+        if live is not None and is_owned(state.observed, live):
+            yield live

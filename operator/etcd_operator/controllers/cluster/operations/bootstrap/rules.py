@@ -1,0 +1,147 @@
+"""Records a successful bootstrap, and restarts one that cannot succeed.
+
+A bootstrap ID identifies one try at creating the etcd cluster, and is never reused. Clients have no access until etcd's
+cluster ID is recorded. Until then, the operator may start over with new data directories and a new cluster token.
+Afterward, no rule in this module starts another bootstrap.
+"""
+
+from datetime import datetime, timedelta
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
+from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan, RecordBootstrap, Step
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.cluster import desired_for_new_bootstrap
+from etcd_operator.controllers.cluster.state.desired.revision import applied_spec_json, is_rendering_outdated
+from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import sentences
+
+#: How long all members may run without a leader. etcd normally elects one within seconds of the last start.
+FIRST_ELECTION_TIMEOUT = timedelta(seconds=30)
+#: Problems that show that a data directory belongs to a bootstrap that can no longer succeed.
+FATAL_BOOTSTRAP_REASONS = {Reason.DATA_MISSING, Reason.DATA_CORRUPT, Reason.FOREIGN_DATA}
+
+
+def wait_for_valid_spec(state: ClusterState) -> Plan | None:
+    """Do not initialize a cluster from an invalid spec. An initialized cluster is not affected."""
+    if state.problems and not state.initialized:
+        return Plan(waiting=sentences(*state.problems))
+    return None
+
+
+def record_bootstrap(state: ClusterState) -> Plan | None:
+    """Record the cluster ID once a quorum confirmed the member list and every member published its client URLs.
+
+    Recording the ID enables the bootstrap guard, which makes etcd refuse to start on an empty data directory. A member
+    without client URLs may never have started, and the guard would then block it permanently. If its directory were
+    emptied, it could also bootstrap again under its old identity. A name in the member list does not prove a start,
+    because initial members have names from the first log entry (observed on 3.7; isMemberBootstrapped checks URLs).
+    """
+    desired, members = state.desired, state.membership
+    if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:
+        return None
+    if state.observed.cluster.spec.bootstrap.from_ is not None:
+        return None  # The members started empty, but the user has asked for a backup since.
+    published = {member.name for member in members.list.members if member.client_urls}
+    if published != set(desired.members) or len(members.list.members) != len(desired.members):
+        return None
+    cluster_id = hex_id(members.list.cluster_id)
+    record = read_cluster_record(state.observed.stateful_set)
+    if cluster_id != desired.initial_cluster_id or record is None or record.bootstrap_id != desired.bootstrap_id:
+        return None  # The members or the StatefulSet belong to an abandoned bootstrap.
+    step = RecordBootstrap(
+        cluster_id=cluster_id,
+        bootstrap_id=desired.bootstrap_id,
+        recorded_at=timestamp(state.observed.at),
+        reason=f"All {len(desired.members)} members have joined etcd cluster {cluster_id}.",
+    )
+    return Plan.of(step)
+
+
+def restart_bootstrap_after_change(state: ClusterState) -> Plan | None:
+    """Restart the bootstrap if the spec or the generated pods changed before the cluster ID was recorded."""
+    desired = state.desired
+    if desired.bootstrapped or state.problems or not state.initialized:
+        return None
+    if desired.applied_spec != applied_spec_json(state.observed.cluster.spec):
+        return _restart_bootstrap(
+            state, f"The spec changed before the bootstrap was complete ({', '.join(state.pending)})."
+        )
+    if is_rendering_outdated(desired):
+        return _restart_bootstrap(state, "The operator was upgraded before the bootstrap was complete.")
+    return None
+
+
+def restart_stuck_bootstrap(state: ClusterState) -> Plan | None:
+    """Restart the bootstrap when etcd shows that it cannot succeed.
+
+    This was observed when a member was killed within milliseconds of its first write. The member restarts with an
+    empty log, and the members wait for each other indefinitely.
+    """
+    desired = state.desired
+    if desired.bootstrapped or desired.awaits_backup:
+        return None
+    for member in state.membership.members:
+        if member.cannot_start and member.problem and member.problem.reason in FATAL_BOOTSTRAP_REASONS:
+            return _restart_bootstrap(state, f"The current bootstrap cannot succeed. {member.problem.message}")
+    if _has_election_timed_out(state):
+        return _restart_bootstrap(
+            state, f"All members are running, but they elected no leader within {FIRST_ELECTION_TIMEOUT.seconds} s."
+        )
+    return None
+
+
+def remove_abandoned_members(state: ClusterState) -> Plan | None:
+    """Delete the StatefulSet, the pods and the unbound claims of an abandoned bootstrap."""
+    observed, desired = state.observed, state.desired
+    live = observed.stateful_set
+    if desired.bootstrapped:
+        return None
+    record = read_cluster_record(live)
+    if live is None or (record is not None and record.bootstrap_id == desired.bootstrap_id):
+        return _remove_abandoned_pods(state)
+    if record is None:  # The annotation was removed externally. The next apply restores it.
+        return None
+    steps: list[Step] = [
+        Delete.of(live, "The cluster never started and is being created again.", propagation="Foreground")
+    ]
+    steps += [
+        Delete.of(claim, "The cluster never started and is being created again. This claim has no volume.")
+        for claim in observed.objects.claims.values()
+        if claim.phase == "Pending" and not claim.volume_name and not claim.is_terminating
+    ]
+    return Plan(steps=tuple(steps))
+
+
+def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
+    """Delete old pods that the new StatefulSet adopted after `kubectl delete --cascade=orphan`."""
+    return Plan.if_any(
+        Delete.of(member.active_pod, "The cluster never started and is being created again.")
+        for member in state.membership.members
+        if member.active_pod and member.report and hex_id(member.report.cluster_id) != state.desired.initial_cluster_id
+    )
+
+
+def wait_for_bootstrap(state: ClusterState) -> Plan | None:
+    """Report how many members respond during the bootstrap."""
+    if state.desired.bootstrapped:
+        return None
+    responding = f"{state.membership.responding_count} of {len(state.desired.members)} members respond."
+    return Plan(waiting=f"The cluster is bootstrapping. {responding}")
+
+
+def _restart_bootstrap(state: ClusterState, reason: str) -> Plan:
+    """Record a new bootstrap ID. Later reconciles delete the objects that belong to the previous ID."""
+    return record_desired_state(desired_for_new_bootstrap(state.observed), f"Restarting the bootstrap. {reason}")
+
+
+def _has_election_timed_out(state: ClusterState) -> bool:
+    latest: datetime | None = None
+    for member in state.membership.members:
+        started_at = member.started_at(state.observed.at)
+        if started_at is None or member.report is None or member.report.leader_id:
+            return False
+        latest = max(latest or started_at, started_at)
+    return latest is not None and state.observed.at - latest > FIRST_ELECTION_TIMEOUT

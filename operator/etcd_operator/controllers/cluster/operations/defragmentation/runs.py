@@ -1,0 +1,209 @@
+"""Defragments the members one at a time. The leader transfers its leadership and goes last.
+
+One pass over the members is called a run, and its progress is stored in the status. A member looks hung while it is
+being defragmented. It is therefore recorded in the status before it gets the request, so that even a restarted operator
+knows the cause. A request that may not have been sent is repeated. `triggers` decides when a run starts, and `blockers`
+decides when a run must wait.
+"""
+
+from datetime import datetime, timedelta
+from typing import Literal
+
+from etcd_operator.api.cluster.defragmentation import (
+    DefragmentationRun,
+    DefragmentationStatus,
+    DefragmentingMember,
+    Trigger,
+)
+from etcd_operator.controllers.cluster.operations.common.steps import Defragment, Plan
+from etcd_operator.controllers.cluster.operations.defragmentation import triggers
+from etcd_operator.controllers.cluster.operations.defragmentation.blockers import find_blocker, transient_blocker
+from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests, move_leader
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY, MemberState
+from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import sentences
+
+#: After this time, a member that is still defragmenting makes the cluster Degraded.
+SLOW_DEFRAGMENTATION = timedelta(minutes=10)
+#: How often a defragmentation that has not started checks whether a transient blocker has ended.
+BLOCKER_POLL_INTERVAL = timedelta(seconds=5)
+
+_CAUSES: dict[Trigger, str] = {
+    "UnusedSpace": "Much of the database file is unused.",
+    "NearQuota": "The database file is near its quota.",
+    "NoSpaceAlarm": "The database file has reached its quota.",
+    "Request": "A defragmentation was requested.",
+}
+_SPACE_ADVICE = "The volume must hold a second copy of the database, so raise spec.storage.size."
+
+
+def defragment_next_member(state: ClusterState) -> Plan | None:
+    """Send the request to the member that the status records, or transfer leadership if only the leader remains."""
+    run = running_defragmentation(state)
+    if run is None or find_blocker(state) or member_for_requests(state) is None:
+        return None
+    attempt, leader = run.current_member, state.membership.leader
+    if attempt is None:
+        return move_leader(state, leader, (leader,), f"Member {leader.name} is defragmented next.") if leader else None
+    if attempt != state.observed.defragmenting_member:
+        return None
+    return Plan.of(Defragment(member=attempt.name, via_member=attempt.name, attempt=attempt, reason=run.message))
+
+
+def wait_for_defragmentation(state: ClusterState) -> Plan | None:
+    run = running_defragmentation(state)
+    return Plan(waiting=run.message) if run else None
+
+
+def running_defragmentation(state: ClusterState) -> DefragmentationRun | None:
+    run = defragmentation_status(state).run
+    return run if run and run.phase == "Running" else None
+
+
+def is_defragmenting_member(state: ClusterState) -> bool:
+    """Whether a member is being defragmented, or is about to get the request. A run that only waits does not count."""
+    run = running_defragmentation(state)
+    name = run.current_member.name if run and run.current_member else None
+    return any(member.healthy or member.is_defragmenting for member in state.membership.members if member.name == name)
+
+
+def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
+    """Return the stored defragmentation status, updated with the current observation. Empty if no run was needed."""
+    cluster, now = state.observed.cluster, state.observed.at
+    status = cluster.status.defragmentation or DefragmentationStatus()
+    request = triggers.requested_value(cluster)
+    if cluster.status.phase is None and status.run is None:
+        # A recreated EtcdCluster has its annotations but no status. An old request must not run again (invariant 12).
+        status = status.model_copy(update={"accepted_request": request})
+    if status.run and status.run.phase == "Running":
+        return status.model_copy(update={"run": _advance(state, status.run)})
+    fragmented_since = (status.fragmented_since or now) if triggers.cluster_urgency(state) else None
+    status = status.model_copy(update={"fragmented_since": fragmented_since, "waiting_for": None})
+    need = triggers.find_need(state, status)
+    if need is None:
+        return status
+    if cause := triggers.describe_delay(state, need) or find_blocker(state):
+        return status.model_copy(update={"waiting_for": cause})
+    run = DefragmentationRun(phase="Running", trigger=need.trigger, started_at=now, remaining_members=need.members)
+    accepted_request = request if need.trigger == "Request" else status.accepted_request
+    return DefragmentationStatus(run=_choose_member(state, run), accepted_request=accepted_request)
+
+
+def _advance(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun:
+    """Check the result for the run's current member, and continue with the next member if that one has finished."""
+    attempt = run.current_member
+    if attempt is None:
+        return _choose_member(state, run)
+    member = next((member for member in state.membership.members if member.name == attempt.name), None)
+    if member is None or member.active_pod is None or member.running_since != attempt.process_started_at:
+        return _finish(state, run, "Failed", f"Member {attempt.name} stopped during its defragmentation.")
+    if member.placement.is_unavailable:
+        return _finish(state, run, "Failed", f"The node of {attempt.name} failed during its defragmentation.")
+    if member.report is None:
+        return _continue_after(state, run, member) if state.observed.has_defragment_succeeded else run
+    result = state.observed.defragment_result
+    has_result = result is not None and result.attempt == attempt
+    has_shrunk = member.report.db_size < attempt.db_size_bytes
+    if not has_result and not has_shrunk:
+        return _choose_member(state, run)  # The request was not sent, or its result was lost with the operator.
+    error = result.error if result and has_result and not has_shrunk else None
+    if error is not None and error.kind not in CONNECTION_ERROR_KINDS:
+        advice = _SPACE_ADVICE if "no space left on device" in error.detail else f"Check the logs of pod {member.name}."
+        return _finish(
+            state, run, "Failed", f"Cannot defragment member {member.name}: {error.original_message}.", advice
+        )
+    # A connection error alone is no failure, because the request times out on a large database. An unchanged size
+    # alone is no failure either, because a file that was already compact does not shrink.
+    had_no_effect = error is not None and not triggers.is_compact(state, member.report)
+    if had_no_effect or (run.trigger == "NoSpaceAlarm" and not triggers.has_room(state, member.report.db_size)):
+        advice = f"Check the logs of pod {member.name}, and whether its volume has room for two copies of the database."
+        return _finish(state, run, "Failed", f"Defragmenting {member.name} freed no space, or too little.", advice)
+    return _continue_after(state, run, member)
+
+
+def _continue_after(state: ClusterState, run: DefragmentationRun, member: MemberState) -> DefragmentationRun:
+    remaining = tuple(name for name in run.remaining_members if name != member.name)
+    return _choose_member(state, run.model_copy(update={"remaining_members": remaining, "current_member": None}))
+
+
+def _choose_member(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun:
+    """Choose the next member to defragment, or finish the run. While a blocker applies, no member is chosen."""
+    members = state.membership
+    remaining = [member for member in members.members if member.name in run.remaining_members]
+    run = run.model_copy(update={"remaining_members": tuple(member.name for member in remaining)})
+    if not remaining:
+        return _finish(state, run, "Completed", "The defragmentation is complete.")
+    if cause := _cancellation_cause(state, run.trigger):
+        return _finish(state, run, "Canceled", "The defragmentation was canceled.", cause)
+    member = min(remaining, key=lambda candidate: candidate is members.leader)
+    blocker = find_blocker(state)
+    if not blocker and member is members.leader and members.voter_count > 1:
+        blocker = "It must transfer its leadership first."
+    if blocker:
+        message = sentences(f"Waiting to defragment {member.name}.", blocker)
+        return run.model_copy(update={"current_member": None, "message": message})
+    attempt = run.current_member
+    if attempt is None or attempt.name != member.name:
+        attempt = _new_attempt(member, state.observed.at)
+    message = sentences(f"Defragmenting {member.name}.", _CAUSES[run.trigger])
+    return run.model_copy(update={"current_member": attempt, "message": message})
+
+
+def _new_attempt(member: MemberState, now: datetime) -> DefragmentingMember:
+    size_bytes = member.report.db_size if member.report else 0
+    return DefragmentingMember(
+        name=member.name, started_at=now, process_started_at=member.running_since, db_size_bytes=size_bytes
+    )
+
+
+def _cancellation_cause(state: ClusterState, trigger: Trigger) -> str | None:
+    cluster = state.observed.cluster
+    if state.desired.is_hibernated:
+        return "The cluster is hibernated."
+    if trigger == "Request":
+        return None if triggers.requested_value(cluster) else "The annotation that requested it was removed."
+    if trigger == "NoSpaceAlarm":
+        is_over = state.membership.confirmed and not triggers.has_nospace_alarm(state)
+        return "The NOSPACE alarm has ended." if is_over else None
+    if not cluster.spec.defragments_automatically:
+        return "Automatic defragmentation is disabled."
+    return None if triggers.due_time(state, trigger) == state.observed.at else "The maintenance window is closed."
+
+
+def _finish(
+    state: ClusterState, run: DefragmentationRun, phase: Literal["Completed", "Failed", "Canceled"], *messages: str
+) -> DefragmentationRun:
+    update = {"phase": phase, "message": sentences(*messages), "finished_at": state.observed.at, "current_member": None}
+    return run.model_copy(update=update)
+
+
+def describe_slow_defragmentation(state: ClusterState, member: MemberState) -> str | None:
+    """Return advice if the member has been defragmenting for unusually long, otherwise `None`."""
+    attempt = state.observed.defragmenting_member
+    if attempt is None or not member.is_defragmenting or state.observed.at < attempt.started_at + SLOW_DEFRAGMENTATION:
+        return None
+    return (
+        f"The defragmentation started at {timestamp(attempt.started_at)} and is unusually slow. Check the member's "
+        f"disk. To abort the defragmentation, delete pod {member.name}. That keeps the data on a persistent volume, "
+        "but loses in-memory data."
+    )
+
+
+def defragmentation_deadlines(state: ClusterState, status: DefragmentationStatus | None) -> list[datetime]:
+    """Return when a defragmentation that is not running must be evaluated again. `status` is the current one."""
+    finished_at = status.run.finished_at if status and status.run else None
+    if finished_at and not all(member.is_pod_ready for member in state.membership.members):
+        return [finished_at + READINESS_PROBE_DELAY, *_start_deadlines(state, status)]
+    return _start_deadlines(state, status)
+
+
+def _start_deadlines(state: ClusterState, status: DefragmentationStatus | None) -> list[datetime]:
+    need = triggers.find_need(state, status) if status and status.waiting_for else None
+    due_at = triggers.due_time(state, need.trigger, need.not_before) if need else None
+    if due_at is None:
+        return []
+    if due_at > state.observed.at:
+        return [due_at]
+    return [due_at + BLOCKER_POLL_INTERVAL] if transient_blocker(state) else []

@@ -1,0 +1,1 @@
+"""Prepares an EtcdCluster for its deletion."""

@@ -1,0 +1,1 @@
+"""Prepares etcd for the previous minor version."""

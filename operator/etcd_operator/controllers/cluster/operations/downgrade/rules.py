@@ -1,0 +1,103 @@
+"""Enables and cancels etcd's downgrade mode. The rolling restart does the rest. See `state.desired.downgrade`."""
+
+from etcd_operator.controllers.cluster.operations.common.steps import CancelDowngrade, EnableDowngrade, Plan
+from etcd_operator.controllers.cluster.operations.membership.changes import (
+    describe_membership_change,
+    member_for_requests,
+)
+from etcd_operator.controllers.cluster.operations.rollout.restart import members_to_restart
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member, requested_downgrade
+from etcd_operator.controllers.cluster.state.desired.upgrade import is_storage_version_current
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
+from etcd_operator.core.etcd.options import minor
+from etcd_operator.core.problem import sentences
+
+
+def enable_downgrade(state: ClusterState) -> Plan | None:
+    """Ask etcd to migrate the storage of all members to the requested minor version.
+
+    etcd rejects the request while a downgrade is already enabled. After a canceled downgrade, etcd also rejects the
+    request until the cluster version has been raised again.
+    """
+    version = _awaited_version(state)
+    if version is None or _enabled_version(state) or _preparation_blocker(state):
+        return None
+    via_member = member_for_requests(state)
+    if via_member is None or not is_storage_version_current(state.observed, state.desired):
+        return None
+    reason = f"spec.version is {version}, and spec.allowDowngradeTo permits it."
+    name = via_member.name
+    return Plan.of(EnableDowngrade(member=name, via_member=name, version=minor(version), reason=reason))
+
+
+def cancel_downgrade(state: ClusterState) -> Plan | None:
+    """Disable a downgrade that is not requested, or that keeps a member from joining.
+
+    A downgrade can also have been enabled by hand, or in a restored backup.
+    """
+    version = _enabled_version(state)
+    if version is None:
+        return None
+    reason, via_member = _cancellation_reason(state, version), member_for_requests(state)
+    if reason is None or via_member is None:
+        return None
+    return Plan.of(CancelDowngrade(member=via_member.name, via_member=via_member.name, reason=reason))
+
+
+def _cancellation_reason(state: ClusterState, enabled_version: str) -> str | None:
+    desired = state.desired
+    # During a downgrade, a joining member of either version exits (allowedVersionRange in
+    # server/etcdserver/cluster_util.go; observed on 3.5 to 3.7).
+    if joining := [member for member in desired.members if desired.member_record(member).joining]:
+        return f"Member {joining[0]} cannot join during a downgrade. A requested downgrade resumes after the join."
+    if enabled_version == minor(desired.spec.version):
+        return None  # The downgrade is complete, and etcd disables it within seconds.
+    if requested_downgrade(state.observed, desired):
+        return None
+    if has_downgraded_member(desired):
+        return None  # A member that is about to start with the older version needs the lower cluster version.
+    return f"The spec does not request a downgrade to {enabled_version}."
+
+
+def _enabled_version(state: ClusterState) -> str | None:
+    """Return the minor version to which etcd has a downgrade enabled. Members that run 3.5 do not report it."""
+    reports = (member.report for member in state.membership.healthy)
+    return next((minor(report.downgrade_target) for report in reports if report and report.downgrade_target), None)
+
+
+def _awaited_version(state: ClusterState) -> str | None:
+    """Return the version of a valid downgrade whose rolling restart waits for etcd, or `None` if there is none."""
+    desired = state.desired
+    return requested_downgrade(state.observed, desired) if desired.target_revision == desired.revision else None
+
+
+def _preparation_blocker(state: ClusterState) -> str | None:
+    members = state.membership
+    if members.unhealthy:
+        return sentences("All members must be healthy.", members.unhealthy_message)
+    if members.has_corruption_alarm:
+        return "The CORRUPT alarm is active."
+    if members.fences:
+        return FENCED_MESSAGE
+    if state.desired.is_restoring:
+        return "A restore must finish first."
+    if members.learners or describe_membership_change(state):
+        return "A membership change must finish first."
+    if members_to_restart(state):
+        return "A rolling restart must finish first."
+    return None
+
+
+def describe_downgrade_preparation(state: ClusterState) -> str | None:
+    """Describe what a downgrade waits for before its rolling restart, or return `None` if none is waiting."""
+    version = _awaited_version(state)
+    if version is None:
+        return None
+    migration = f"The members restart after etcd has migrated the storage of all members to {minor(version)}."
+    summary = f"Preparing the downgrade from {state.desired.spec.version} to {version}."
+    return sentences(summary, _preparation_blocker(state) or migration)
+
+
+def wait_for_downgrade(state: ClusterState) -> Plan | None:
+    return Plan.wait_if(describe_downgrade_preparation(state))

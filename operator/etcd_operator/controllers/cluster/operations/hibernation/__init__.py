@@ -1,0 +1,1 @@
+"""Stops all pods of a cluster, and starts them again on the same volumes."""

@@ -1,0 +1,222 @@
+"""Stops all pods of a cluster, and starts them again on the same volumes.
+
+Each state is recorded on the ConfigMap and the StatefulSet before its work begins:
+
+- Hibernated: The StatefulSet has no replicas, and the proxy has no Deployment. Only the rules that need no member run.
+  Certificates are therefore still renewed. Once this state is recorded, `hibernation_blocker` is not checked again.
+- Resuming: The members start with the spec that they had. A member is not replaced for being slow, and a missing quorum
+  is not reported as lost yet. The state ends when the members are healthy, or at the latest after
+  `state.desired.cluster.RESUME_GRACE_PERIOD`.
+
+Hibernation sends no request to etcd. For the members, it is the same as a restart of all pods.
+"""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.operations.common.shutdown import (
+    describe_pending_shutdown,
+    describe_stopping_pod,
+    record_desired_state,
+)
+from etcd_operator.controllers.cluster.operations.common.steps import Plan
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
+    is_defragmenting_member,
+    running_defragmentation,
+)
+from etcd_operator.controllers.cluster.operations.membership.changes import describe_membership_change
+from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
+    is_recovering_quorum,
+    missing_data_reason,
+)
+from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart
+from etcd_operator.controllers.cluster.operations.storage.expansion import describe_expansion
+from etcd_operator.controllers.cluster.resources.records import Hibernation
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
+from etcd_operator.controllers.cluster.state.fence import describe_lifting, migration_fences
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import Problem, list_names, sentences
+
+#: How long a pod may outlast its termination grace period before the status reports it.
+STOP_GRACE_PERIOD = timedelta(seconds=60)
+_FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
+#: The results of `_unfinished_operation` that restart members. No member restarts while the cluster has a fence.
+#: A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
+_OPERATIONS_STOPPED_BY_FENCE = ("CA rotation", "downgrade", "rolling restart")
+
+
+def hibernate(state: ClusterState) -> Plan | None:
+    """Record the hibernation. This rule runs after all rules that change members or their records."""
+    if not _is_requested(state) or hibernation_blocker(state):
+        return None
+    reason = f"Stopping all pods because spec.hibernation is {state.observed.cluster.spec.hibernation}."
+    return _record(state, Hibernation(phase="Hibernated"), reason)
+
+
+def resume(state: ClusterState) -> Plan | None:
+    """Advance a resume: enter the state Resuming, start its grace period, or leave the state early."""
+    record, observed = state.desired.hibernation, state.observed
+    if record is None:
+        return None
+    if record.phase == "Hibernated":
+        if observed.cluster.spec.hibernation != "Disabled":
+            return None
+        resuming = Hibernation(phase="Resuming") if state.desired.bootstrapped else None
+        return _record(state, resuming, "Starting the members because spec.hibernation is Disabled.")
+    if state.membership.confirmed and not state.membership.unhealthy:
+        return _record(state, None, "The members have resumed.")
+    if _lacks_data_for_quorum(state):
+        return _record(state, None, "The cluster cannot resume, because too few members have their data.")
+    if not record.started_at and observed.objects.replicas(observed.names):
+        # The members may have waited for a certificate or for the operator. The grace period excludes that time.
+        return _record(state, replace(record, started_at=timestamp(observed.at)), "The members are starting.")
+    return None
+
+
+def _record(state: ClusterState, hibernation: Hibernation | None, reason: str) -> Plan:
+    return record_desired_state(replace(state.desired, hibernation=hibernation), reason)
+
+
+def _is_requested(state: ClusterState) -> bool:
+    return state.observed.cluster.spec.hibernation != "Disabled" and not state.desired.is_hibernated
+
+
+def hibernation_blocker(state: ClusterState) -> Problem | None:
+    """Return why a requested hibernation does not begin, or `None`. A transient problem needs no user action."""
+    if not _is_requested(state):
+        return None
+    if risk := _describe_data_risk(state):
+        return _blocked(risk)
+    is_forced, consumers = state.observed.cluster.spec.hibernation == "Forced", state.observed.consumers
+    if not is_forced and consumers is not None and consumers.bindings:
+        return _blocked(
+            f"The API servers of ApiServerBinding {list_names(consumers.bindings)} use it.",
+            "Stop the API servers and delete the bindings. For a Deployment or StatefulSet, scaling to 0 is enough.",
+            _FORCE_HINT,
+        )
+    if operation := _unfinished_operation(state):
+        if operation in _OPERATIONS_STOPPED_BY_FENCE and migration_fences(state):
+            return _blocked(
+                f"The {operation} cannot finish, because a migration has fenced the cluster.",
+                "Revert the change that requested it, or delete the cluster if you no longer need it.",
+                describe_lifting(state),
+            )
+        return _pending(f"The cluster hibernates after the {operation}.")
+    if changed := _members_of_halted_rollout(state):
+        # All members would resume from one template. That could complete an upgrade, or run an older etcd on new data.
+        return _blocked(
+            f"A rolling restart has stopped after it changed these members: {list_names(changed)}.",
+            "Finish or revert the change first.",
+        )
+    if is_forced:
+        return None
+    if not state.membership.confirmed or state.membership.unhealthy:
+        # A volume can be lost while the cluster is hibernated. The remaining members must then have all data.
+        return _pending("The cluster hibernates when all members are healthy.", _FORCE_HINT)
+    if running_defragmentation(state):
+        return _pending("The cluster hibernates after the defragmentation.", _FORCE_HINT)
+    if consumers is None:
+        return _blocked("The operator cannot list its ApiServerBindings or EtcdBackups. See its log.", _FORCE_HINT)
+    if consumers.backups:
+        return _pending(f"The cluster hibernates after EtcdBackup {list_names(consumers.backups)} has finished.")
+    return None
+
+
+def _members_of_halted_rollout(state: ClusterState) -> tuple[str, ...]:
+    desired = state.desired
+    return tuple(member for member in desired.members if desired.revision_of(member) != desired.revision)
+
+
+def _blocked(*messages: str) -> Problem:
+    return Problem(reason=Reason.HIBERNATION_BLOCKED, message=sentences("The cluster cannot hibernate.", *messages))
+
+
+def _pending(*messages: str) -> Problem:
+    return Problem(reason=Reason.HIBERNATION_PENDING, message=sentences(*messages), transient=True)
+
+
+def _describe_data_risk(state: ClusterState) -> str | None:
+    """Describe why the members would lose data, or might not start again, if their pods were deleted."""
+    if state.desired.in_memory:
+        return "Its data is in memory and would be lost. Set spec.hibernation to Disabled."
+    if state.blocker is not None:
+        return f"First resolve the {state.blocker.reason} problem, which the Degraded condition describes."
+    for member in state.membership.members:
+        if claim := deleted_claim(state, member):
+            return f"PersistentVolumeClaim {claim} was deleted, so member {member.name} must be replaced first."
+    return None
+
+
+def _unfinished_operation(state: ClusterState) -> str | None:
+    """Name the operation in progress. Hibernation waits for it, as all members resume from one pod template."""
+    desired = state.desired
+    operations = {
+        "bootstrap": not desired.bootstrapped,
+        "restore": desired.is_restoring,
+        "quorum recovery": is_recovering_quorum(state),
+        "volume expansion": describe_expansion(state),
+        "membership change": describe_membership_change(state),
+        "CA rotation": state.rotating_ca,
+        "downgrade": requested_downgrade(state.observed, desired),
+        "rolling restart": desired.is_rolling_out or describe_rolling_restart(state),
+        "defragmentation": is_defragmenting_member(state),
+    }
+    return next((name for name, is_active in operations.items() if is_active), None)
+
+
+def describe_hibernation(state: ClusterState) -> Problem | None:
+    """Return the reason Hibernating, Hibernated or Resuming with its message, or `None` in any other state."""
+    if state.desired.hibernation is None:
+        return None
+    if not state.desired.is_hibernated:
+        return Problem(reason=Reason.RESUMING, message="The members are starting after hibernation.")
+    if shutdown := _describe_shutdown(state):
+        return Problem(reason=Reason.HIBERNATING, message=f"The cluster is stopping for hibernation. {shutdown}")
+    data = "The volumes keep the data." if state.desired.bootstrapped else "It has not been bootstrapped yet."
+    spec = state.observed.cluster.spec
+    advice = "To resume, set spec.hibernation to Disabled" + (" and spec.paused to false." if spec.paused else ".")
+    return Problem(reason=Reason.HIBERNATED, message=f"The cluster is hibernated. {data} {advice}")
+
+
+def _pods(state: ClusterState) -> list[Pod]:
+    """Return the pods of members, proxies and helpers, except those whose containers have ended for good."""
+    objects = state.observed.objects
+    return [*objects.pods.values(), *(pod for pod in objects.other_pods.values() if not pod.is_finished)]
+
+
+def _describe_shutdown(state: ClusterState) -> str | None:
+    names, objects = state.desired.names, state.observed.objects
+    if objects.replicas(names) or names.proxy in objects.deployments:
+        return "Waiting for the operator to scale down the members and the proxies."
+    return describe_pending_shutdown(state, _pods(state)[:1])
+
+
+def hibernation_problem(state: ClusterState) -> Problem | None:
+    """Return the problem with a volume or a pod that needs attention while the cluster is hibernated, or `None`."""
+    if not state.desired.is_hibernated:
+        return None
+    if lost := _lost_volumes(state):
+        effect = "After the cluster has resumed, the operator replaces each member that has no data."
+        if _lacks_data_for_quorum(state):
+            effect = "The cluster will resume without a quorum. Then recover from a member or restore a backup."
+        return Problem(reason=Reason.VOLUME_DELETED, message=sentences(*lost, effect))
+    for pod in _pods(state):
+        if pod.deleted_at is not None and state.observed.at - pod.deleted_at >= STOP_GRACE_PERIOD:
+            return Problem(reason=Reason.POD_TERMINATING, message=describe_stopping_pod(state, pod))
+    return None
+
+
+def _lost_volumes(state: ClusterState) -> list[str]:
+    """Describe each voter that is proven to have no data."""
+    voters = state.membership.voters if state.desired.bootstrapped else ()
+    return [
+        f"Member {voter.name} has no data. {cause}" for voter in voters if (cause := missing_data_reason(state, voter))
+    ]
+
+
+def _lacks_data_for_quorum(state: ClusterState) -> bool:
+    return state.membership.voter_count - len(_lost_volumes(state)) < state.membership.quorum_size

@@ -1,0 +1,295 @@
+"""Recovers a permanently lost quorum from one member's data, at the user's request.
+
+The user names that member, the source, in spec.recovery.forceFrom. The field counts only if it was set after the status
+reported the loss, and it expires if the recovery does not start soon. Each of the five states is recorded on the
+ConfigMap and the StatefulSet before its work begins:
+
+- Stopping: The StatefulSet scales to zero. No data changes until all old pods are gone from the API server, because old
+  voters could still form a quorum under the same cluster ID. If several members survived, their logs are then
+  compared. The recovery can still be canceled.
+- ForcingNewCluster: Only the source member stays in the member records, and the other volumes are marked as removed.
+  A separate pod makes the source the only etcd member. The pod is ready when it serves a linearizable read alone.
+- BumpingRevision, Switching: The data is copied with a higher revision. See `bump`.
+- Completed: The source member starts normally. The others join with new data directories, as in a scale-up.
+"""
+
+from dataclasses import replace
+
+from etcd_operator.controllers.cluster.operations.common.shutdown import (
+    correct_config_map,
+    correct_stateful_set,
+    describe_pending_shutdown,
+    describe_stopping_pod,
+    pods_using_member_volumes,
+    record_desired_state,
+)
+from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan, Step
+from etcd_operator.controllers.cluster.operations.recovery.bump import begin_bump, bump_revision, complete_switch
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
+    ACCEPT_DATA_LOSS_FIELD,
+    FORCE_FROM_FIELD,
+    NO_AGENT_IMAGE_MESSAGE,
+    describe_expected_loss,
+    describe_lost_writes,
+    is_recovery_canceled,
+    recovery_source_problem,
+    report_of,
+    survivors,
+    unresolved_quorum_loss,
+    with_current_request,
+)
+from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import recovery_pod
+from etcd_operator.controllers.cluster.operations.recovery.source_selection import compare_logs, is_comparing, reads_log
+from etcd_operator.controllers.cluster.operations.storage.retention import retain_previous_directory
+from etcd_operator.controllers.cluster.resources.records import MemberRecord, Recovery
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod, is_serving
+from etcd_operator.controllers.cluster.state.members import Quorum
+from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_ACTIVE, MEMBER_REMOVED, volume_record
+from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.status import has_finished
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.views import Pod, annotations_of
+
+
+def recover_quorum(state: ClusterState) -> Plan | None:
+    """Return the next step of a requested or active quorum recovery. No later rule runs during a recovery."""
+    recovery = state.desired.recovery
+    if recovery is None or not recovery.active:
+        return _clean_up_pods(state) or _begin(state)
+    if recovery.phase == "Switching":
+        return _clean_up_pods(state) or complete_switch(state, recovery)
+    if (plan := _change_source(state, recovery)) is not None:
+        return plan
+    if recovery.phase == "Stopping":
+        return _stop_members(state, recovery)
+    if recovery.phase == "BumpingRevision":
+        return bump_revision(state, recovery)
+    return _force_new_cluster(state, recovery)
+
+
+def recovery_rejection_reason(state: ClusterState) -> str | None:
+    """Return why the request in spec.recovery is rejected, or `None` if it is accepted or there is none."""
+    source = state.observed.cluster.spec.recovery.force_from
+    loss = unresolved_quorum_loss(state)
+    recovery = state.desired.recovery
+    if not source or loss is None or not state.desired.bootstrapped:
+        return None
+    if recovery is not None and recovery.active:
+        return None if _matches_request(state, recovery) else _source_change_problem(state, recovery, source)
+    if state.membership.quorum is Quorum.HEALTHY:
+        return None
+    loss = with_current_request(state, loss)
+    if source == loss.ignored_force_from:
+        return (
+            f"The setting {FORCE_FROM_FIELD}: {source} is ignored because it predates this quorum loss or has expired. "
+            "If this loss is permanent, remove the field and set it again."
+        )
+    if loss.ignored_accept_data_loss:
+        return (
+            f"The setting {ACCEPT_DATA_LOSS_FIELD} predates this quorum loss or has expired. Remove the field, and set "
+            "it again only if you accept the loss of data now."
+        )
+    if state.membership.quorum is Quorum.UNKNOWN:
+        return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."
+    return NO_AGENT_IMAGE_MESSAGE if not state.observed.agent_image else recovery_source_problem(state, source)
+
+
+def describe_ignored_force_from(state: ClusterState) -> str | None:
+    """Return a message if forceFrom is set but ignored because the quorum is healthy, otherwise `None`."""
+    source = state.observed.cluster.spec.recovery.force_from
+    if not source or state.membership.quorum is not Quorum.HEALTHY or state.desired.is_recovering:
+        return None
+    return (
+        f"The setting {FORCE_FROM_FIELD}: {source} has no effect while there is a quorum. "
+        "It will not apply to a later quorum loss. Remove it."
+    )
+
+
+def _begin(state: ClusterState) -> Plan | None:
+    """Record the recovery with its quorum loss and source member. The request does not apply to a later loss."""
+    source, loss = state.observed.cluster.spec.recovery.force_from, unresolved_quorum_loss(state)
+    if not source or loss is None or state.membership.quorum is not Quorum.LOST or recovery_rejection_reason(state):
+        return None
+    report, survivor_names = report_of(state, source), tuple(member.name for member in survivors(state))
+    recovery = Recovery(
+        quorum_lost_at=timestamp(loss.since),
+        member=source,
+        phase="Stopping",
+        revision=report.revision if report else 0,
+        candidates=survivor_names if set(survivor_names) > {source} else (),
+    )
+    impact = describe_expected_loss(state, source)
+    reason = f"Stopping all members to recover quorum from {source}, as requested in {FORCE_FROM_FIELD}. {impact}"
+    return record_desired_state(replace(state.desired, recovery=recovery), reason)
+
+
+def _change_source(state: ClusterState, recovery: Recovery) -> Plan | None:
+    """Start over if the user names another member. This requires acceptDataLoss, as no member can be queried now."""
+    source = state.observed.cluster.spec.recovery.force_from
+    if not source or _matches_request(state, recovery) or _source_change_problem(state, recovery, source):
+        return None
+    irreversible = recovery.irreversible or recovery.phase != "Stopping"
+    new_recovery = replace(
+        recovery,
+        member=source,
+        phase="Stopping",
+        revision=0,
+        irreversible=irreversible,
+        candidates=(),
+        requested_member="",
+    )
+    reason = (
+        f"Recovering quorum from {source} instead of {recovery.member}, because {FORCE_FROM_FIELD} changed. "
+        f"{describe_expected_loss(state, source)}"
+    )
+    return record_desired_state(replace(state.desired, recovery=new_recovery), reason)
+
+
+def _matches_request(state: ClusterState, recovery: Recovery) -> bool:
+    """Whether the active recovery uses the member in the spec, or a member chosen instead for its newer log."""
+    request = state.observed.cluster.spec.recovery
+    return request.force_from == recovery.member or (
+        request.force_from == recovery.requested_member and not request.accept_data_loss
+    )
+
+
+def _source_change_problem(state: ClusterState, recovery: Recovery, source: str) -> str | None:
+    """Return why an active recovery cannot switch to the requested member, or `None` if it can."""
+    claim = state.observed.claim_of(source)
+    if claim is None or claim.is_terminating or claim.annotations.get(n.CLUSTER_ID) != state.desired.cluster_id:
+        return (
+            f"The recovery from {recovery.member} continues, because {source} has no volume with this cluster's data."
+        )
+    if not state.observed.cluster.spec.recovery.accept_data_loss:
+        return (
+            f"The recovery from {recovery.member} continues, because the revision of {source} can no longer be "
+            f"read. To recover from {source} anyway, set {ACCEPT_DATA_LOSS_FIELD} to true."
+        )
+    return None
+
+
+def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
+    """Stop all members and wait until their pods are gone. Cancel if quorum returns or the request is withdrawn."""
+    desired = state.desired
+    if is_recovery_canceled(state) and state.observed.cluster.status.quorum_lost is not None:
+        # Every reconcile updates the status.
+        return Plan(waiting="Canceling the recovery, because the quorum has returned.")
+    withdrawn = "" if state.observed.cluster.spec.recovery.force_from else f"{FORCE_FROM_FIELD} was removed"
+    cancel_reason = "the quorum has returned" if is_recovery_canceled(state) else withdrawn
+    if cancel_reason and not recovery.irreversible:
+        return record_desired_state(
+            replace(desired, recovery=None), f"The recovery is canceled because {cancel_reason}."
+        )
+    if steps := correct_stateful_set(state, f"Stopping all members to recover quorum from {recovery.member}."):
+        return Plan(steps=steps)
+    comparing = is_comparing(state, recovery)
+    remaining_pods = [pod for pod in pods_using_member_volumes(state) if not (comparing and reads_log(pod, recovery))]
+    if wait_reason := describe_pending_shutdown(state, remaining_pods):
+        return Plan(steps=_delete_recovery_pods(remaining_pods), waiting=f"{_describe_stage(recovery)} {wait_reason}")
+    if comparing:
+        return compare_logs(state, recovery)
+    member_record = desired.member_records.get(recovery.member) or _member_record_from_claim(state, recovery.member)
+    single_member_cluster = replace(
+        desired,
+        members=(recovery.member,),
+        member_records={recovery.member: replace(member_record, joining=False)},
+        recovery=replace(recovery, phase="ForcingNewCluster"),
+    )
+    return record_desired_state(
+        single_member_cluster, f"All members have stopped. Making {recovery.member} the only member."
+    )
+
+
+def _force_new_cluster(state: ClusterState, recovery: Recovery) -> Plan:
+    """Mark the other volumes as removed, make the source the only member, then start the revision bump."""
+    desired, names = state.desired, state.desired.names
+    files = correct_config_map(state, "Writing the configuration for the quorum recovery.")
+    if steps := (*files, *correct_stateful_set(state, "The members stay stopped during the quorum recovery.")):
+        return Plan(steps=steps)
+    pod_name = names.recovery_pod(recovery.member)
+    if remaining_pods := [
+        pod for pod in pods_using_member_volumes(state) if not _is_current_recovery_pod(pod, pod_name, recovery)
+    ]:
+        return _await_termination(state, remaining_pods, _describe_stage(recovery))
+    if steps := _annotate_claims(state, recovery):
+        return Plan(steps=steps)
+    pod = state.observed.objects.other_pods.get(pod_name)
+    if pod is None and not state.observed.agent_image:
+        return Plan(waiting=f"{_describe_stage(recovery)} {NO_AGENT_IMAGE_MESSAGE}")
+    if pod is None:
+        manifest = recovery_pod(desired, recovery, state.observed.agent_image)
+        reason = f"Pod {pod_name} makes {recovery.member} the only member. {describe_lost_writes(recovery)}"
+        return Plan.of(Apply.of(manifest, reason))
+    if pod.is_terminating or has_finished(pod):
+        return _await_termination(state, [pod], _describe_stage(recovery))
+    if not is_serving(pod):
+        return Plan(waiting=f"{_describe_stage(recovery)} {_describe_unready_pod(state, pod)}")
+    return begin_bump(state, recovery)
+
+
+def _clean_up_pods(state: ClusterState) -> Plan | None:
+    """Delete the pods of a finished recovery before a member starts on the same volume."""
+    pods = [pod for pod in state.observed.objects.other_pods.values() if task_of(pod, Purpose.RECOVERY)]
+    return _await_termination(state, pods, "Finishing the quorum recovery.") if pods else None
+
+
+def _await_termination(state: ClusterState, pods: list[Pod], stage: str) -> Plan:
+    return Plan(steps=_delete_recovery_pods(pods), waiting=f"{stage} {describe_stopping_pod(state, pods[0])}")
+
+
+def _is_current_recovery_pod(pod: Pod, name: str, recovery: Recovery) -> bool:
+    return pod.name == name and task_of(pod, Purpose.RECOVERY) == recovery.quorum_lost_at
+
+
+def _delete_recovery_pods(pods: list[Pod]) -> tuple[Step, ...]:
+    """Delete the recovery pods among `pods`. The StatefulSet controller deletes member pods."""
+    return tuple(
+        Delete.of(pod, "The recovery no longer needs the pod.")
+        for pod in pods
+        if task_of(pod, Purpose.RECOVERY) and not pod.is_terminating
+    )
+
+
+def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...]:
+    """Record the new membership on the claims, so that a recreated EtcdCluster never starts the old members."""
+    steps = []
+    for name, claim in state.observed.objects.claims.items():
+        member = state.desired.names.member_of_claim(name)
+        if member is None or claim.is_terminating:
+            continue
+        wanted = {n.MEMBER_STATE: MEMBER_ACTIVE, n.MEMBERS: recovery.member}
+        wanted |= retain_previous_directory(
+            claim.annotations, claim.annotations.get(n.DIRECTORY_ID_ANNOTATION, ""), state.observed.at
+        )
+        if member != recovery.member:
+            record = volume_record(claim, member)
+            if record is None or record.cluster_id != state.desired.cluster_id:
+                continue
+            wanted = {n.MEMBER_STATE: MEMBER_REMOVED} | retain_previous_directory(
+                claim.annotations, "", state.observed.at
+            )
+        if any(claim.annotations.get(key) != value for key, value in wanted.items()):
+            reason = f"Member {recovery.member} becomes the only member. The data on this volume is retained."
+            steps.append(Annotate.of(claim, reason, annotations=wanted))
+    return tuple(steps)
+
+
+def _member_record_from_claim(state: ClusterState, member: str) -> MemberRecord:
+    """Read a member record from its claim. A recovery from another source removed it from the ConfigMap."""
+    claim_annotations = annotations_of(state.observed.claim_of(member))
+    directory_id = claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) or state.desired.bootstrap_id
+    return MemberRecord(directory_id=directory_id, member_id=claim_annotations.get(n.MEMBER_ID, ""))
+
+
+def _describe_unready_pod(state: ClusterState, pod: Pod) -> str:
+    problem = diagnose_pod(pod, state.observed.warning_events, state.observed.at)
+    advice = f"To use another member, change {FORCE_FROM_FIELD} and set {ACCEPT_DATA_LOSS_FIELD} to true."
+    return f"{problem.message} {advice}" if problem else f"Pod {pod.name} is starting."
+
+
+def _describe_stage(recovery: Recovery) -> str:
+    if recovery.phase == "Stopping":
+        return f"Recovering quorum from {recovery.member}: stopping all members."
+    return f"Recovering quorum from {recovery.member}: making it the only member."

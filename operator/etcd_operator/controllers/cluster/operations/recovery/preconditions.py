@@ -1,0 +1,278 @@
+"""Tracks a quorum loss, validates the source member for a recovery, and estimates the data loss.
+
+A quorum recovery rebuilds the cluster from the data of one member, the source. It keeps the source's whole Raft log,
+including entries that were in flight when quorum was lost. etcd's Status request works without a quorum, but reports
+only the commit index. The recommended source is the member with the highest commit index, because it has every entry
+that any responding member knows to be committed. With five or seven members, several may survive. `source_selection`
+compares their logs after they stop, and `force_new_cluster` runs the recovery.
+"""
+
+from datetime import datetime, timedelta
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.recovery import QuorumLost, RecoverySpec
+from etcd_operator.controllers.cluster.operations.membership.data_loss import (
+    bootstrap_guard_error,
+    deleted_claim,
+    describe_data_at_risk,
+)
+from etcd_operator.controllers.cluster.resources.records import Recovery
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
+from etcd_operator.core.etcd.model import MemberReport
+from etcd_operator.core.kube.managed_fields import field_set_at
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import sentences
+
+FORCE_FROM_FIELD, ACCEPT_DATA_LOSS_FIELD = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
+NO_AGENT_IMAGE_MESSAGE = (
+    "The agent image is unknown. Without the agent, etcd would discard the member's latest writes. Set "
+    "AGENT_IMAGE on the operator."
+)
+#: How long the source member may take to start after a recovery before the status reports a new quorum loss.
+SOURCE_START_TIMEOUT = timedelta(seconds=60)
+#: How long a request can wait for its recovery to start. Later, the user may no longer want to give up the other data.
+REQUEST_TIMEOUT = timedelta(minutes=10)
+
+
+def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
+    """Return the quorum loss in the status, or `None` if there is none or a recovery has resolved it."""
+    reported_loss = state.observed.cluster.status.quorum_lost
+    return None if reported_loss is None or _is_resolved(state, reported_loss) else reported_loss
+
+
+def _is_resolved(state: ClusterState, loss: QuorumLost) -> bool:
+    recovery = state.desired.recovery
+    return recovery is not None and not recovery.active and recovery.quorum_lost_at == timestamp(loss.since)
+
+
+def is_recovering_quorum(state: ClusterState) -> bool:
+    """Whether a quorum recovery is in progress. It lasts until the source member serves or its start times out."""
+    recovery, reported_loss = state.desired.recovery, state.observed.cluster.status.quorum_lost
+    if recovery is None or recovery.active:
+        return recovery is not None
+    if reported_loss is None or not _is_resolved(state, reported_loss) or state.membership.quorum is Quorum.HEALTHY:
+        return False
+    pod = state.observed.objects.pods.get(recovery.member)
+    if pod is None or pod.is_terminating:
+        return True
+    return pod.age(state.observed.at) < SOURCE_START_TIMEOUT
+
+
+def is_recovery_canceled(state: ClusterState) -> bool:
+    """Whether a quorum has responded since the members began to stop, which cancels the recovery.
+
+    The cancellation clears status.quorumLost before it removes the recovery record. Otherwise, forceFrom would start
+    another recovery once the members have stopped.
+    """
+    recovery = state.desired.recovery
+    if recovery is None or recovery.phase != "Stopping" or recovery.irreversible:
+        return False
+    return state.membership.confirmed or state.observed.cluster.status.quorum_lost is None
+
+
+def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
+    """Return the value of status.quorumLost. `lost` is whether this reconcile reports the quorum as lost.
+
+    The value stays until a quorum responds or the cluster hibernates. A request that predates the loss is recorded as
+    ignored.
+    """
+    reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
+    request = state.observed.cluster.spec.recovery
+    if not state.desired.bootstrapped or is_recovery_canceled(state):
+        return None
+    if is_recovering_quorum(state) and recovery is not None:
+        return reported_loss or QuorumLost(since=datetime.fromisoformat(recovery.quorum_lost_at))
+    if state.membership.quorum is Quorum.HEALTHY or state.desired.hibernation is not None:
+        return None
+    if reported_loss is not None and not _is_resolved(state, reported_loss):
+        return with_current_request(state, reported_loss)
+    if not lost:
+        return None
+    down = tuple(member.name for member in state.membership.voters if member.down and member.report is None)
+    return _ignore_request(QuorumLost(since=state.observed.at, members=down), request)
+
+
+def with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
+    """Update what the loss records about spec.recovery. A field is no longer ignored once the user has changed it."""
+    cluster = state.observed.cluster
+    now = state.observed.at
+    request = cluster.spec.recovery
+    ignored_member = loss.ignored_force_from if loss.ignored_force_from == request.force_from else None
+    expires_at = None
+    if request.force_from and not ignored_member:
+        expires_at = field_set_at(cluster.metadata, "spec", "recovery", "forceFrom", now=now) + REQUEST_TIMEOUT
+        expires_at = min(expires_at, loss.request_expires_at or expires_at)
+        if now >= expires_at:
+            return _ignore_request(loss, request)
+    update = {
+        "ignored_force_from": ignored_member,
+        "ignored_accept_data_loss": loss.ignored_accept_data_loss if request.accept_data_loss else None,
+        "request_expires_at": expires_at,
+    }
+    return loss.model_copy(update=update)
+
+
+def _ignore_request(loss: QuorumLost, request: RecoverySpec) -> QuorumLost:
+    return QuorumLost(
+        since=loss.since,
+        members=loss.members,
+        ignored_force_from=request.force_from,
+        ignored_accept_data_loss=request.accept_data_loss or None,
+    )
+
+
+def quorum_loss_advice(state: ClusterState) -> str | None:
+    """Return the user's options after a quorum loss and their cost, or `None` if none is known."""
+    voters = state.membership.voters
+    if state.desired.in_memory:
+        return None
+    full = [voter for voter in voters if voter.is_disk_full and not deleted_claim(state, voter)]
+    intact = {voter.name for voter in (*full, *survivors(state))}
+    if full and len(intact) >= state.membership.quorum_size:
+        return "The quorum returns with all data when the full volumes have been expanded."
+    return sentences(_repair_advice(state), _last_resort_advice(state)) or None
+
+
+def _repair_advice(state: ClusterState) -> str | None:
+    names = [voter.name for voter in _voters_with_unknown_data(state) if voter.has_problem(Reason.VOLUME_FAILED)]
+    return f"First repair the volume of {' and '.join(names)}, which may have the latest writes." if names else None
+
+
+def _last_resort_advice(state: ClusterState) -> str | None:
+    """Return how to continue without the failed members. It never includes deleting data.
+
+    To etcd, a volume whose disk is not mounted looks the same as one that was emptied.
+    """
+    voters = state.membership.voters
+    if best := max(survivors(state), key=_raft_index, default=None):
+        return (
+            f"If the failed members are permanently lost, set {FORCE_FROM_FIELD}: {best.name} to recover from that "
+            f"member's data. {describe_expected_loss(state, best.name)}"
+        )
+    if at_risk := describe_data_at_risk(state):
+        return at_risk
+    if voters and all(missing_data_reason(state, member) for member in voters):
+        return (
+            "No member finds usable data. Check that the original volumes are attached, and that their disks are "
+            "mounted and healthy. If the data is lost, restore a backup with an EtcdRestore."
+        )
+    return None
+
+
+def survivors(state: ClusterState) -> list[MemberState]:
+    """Return the responding voters whose data persists after they stop."""
+    return [member for member in _responding_voters(state) if not missing_data_reason(state, member)]
+
+
+def describe_expected_loss(state: ClusterState, name: str, *, accepted: bool = False) -> str:
+    """Describe the writes that a recovery from the member would lose, based on its current status.
+
+    Args:
+        accepted: Assume that acceptDataLoss is set, so that the survivors' logs are not compared.
+    """
+    report = report_of(state, name)
+    if report is None:
+        return "The recovery may lose an unknown number of acknowledged writes."
+    accepted = accepted or state.observed.cluster.spec.recovery.accept_data_loss
+    compared = (
+        [name] if accepted else [name, *(survivor.name for survivor in survivors(state) if survivor.name != name)]
+    )
+    with_data = (*_responding_voters(state), *_voters_with_unknown_data(state))
+    others = [member.name for member in with_data if member.name not in compared]
+    suffix = f", even if they reached {' or '.join(others)}" if others else ""
+    reached = " or ".join(compared)
+    return f"The recovery loses writes after revision {report.revision} that did not reach {reached}{suffix}."
+
+
+def describe_lost_writes(recovery: Recovery) -> str:
+    """Describe the writes that an active recovery loses."""
+    after = f"after revision {recovery.revision} " if recovery.revision else ""
+    return f"The recovery loses writes {after}that did not reach {recovery.member}."
+
+
+def recovery_source_problem(state: ClusterState, name: str) -> str | None:
+    """Return why the member cannot be the source of a recovery, or `None` if it can."""
+    member = next((member for member in state.membership.members if member.name == name), None)
+    if member is None:
+        return f"The cluster has no member {name}. Set {FORCE_FROM_FIELD} to one of {', '.join(state.desired.members)}."
+    if state.desired.in_memory:
+        return f"Cannot recover from {name}, because its data is in memory and is lost when its pod stops."
+    if reason := missing_data_reason(state, member):
+        return f"Member {name} has no data to recover from. {reason}"
+    if member.role == "Learner":
+        return f"Member {name} is a learner, which etcd cannot make the only voter."
+    if member.foreign:
+        return f"Member {name} serves another etcd cluster's data."
+    if state.observed.cluster.spec.recovery.accept_data_loss:
+        return None
+    return _newer_data_problem(state, member)
+
+
+def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
+    """Explain that another member has or may have newer data, or return `None` if none does."""
+    accept = f"or set {ACCEPT_DATA_LOSS_FIELD} to true"
+    source_report = member.report
+    if source_report is None:
+        cause = member.unhealthy_message
+        return (
+            f"The revision of {member.name} is unknown. {cause} Wait until it responds, {accept}. A member that "
+            "restarted without a quorum does not respond until the quorum returns."
+        )
+    best = max(_responding_voters(state), key=_raft_index)
+    report = best.report
+    if report is not None and _raft_index(best) > _raft_index(member):
+        lost = (
+            f"revisions {source_report.revision + 1} to {report.revision}"
+            if report.revision > source_report.revision
+            else "additional log entries"
+        )
+        advice = f"Set {FORCE_FROM_FIELD} to {best.name}"
+        if reason := missing_data_reason(state, best):
+            advice = f"{reason} Save the data with an EtcdBackup"
+        return f"Member {best.name} has newer data ({lost}). {advice}, {accept} to discard the newer data."
+    if other := next(iter(_voters_with_unknown_data(state)), None):
+        return (
+            f"Member {other.name} may have newer data but does not respond. {other.unhealthy_message} Repair it, "
+            f"{accept}. {describe_expected_loss(state, member.name, accepted=True)}"
+        )
+    return None
+
+
+def _voters_with_unknown_data(state: ClusterState) -> list[MemberState]:
+    """Return the voters that do not respond, and may have writes that no other member has.
+
+    This includes a member with corrupt data. Its log may be intact, and etcd also reports a database as invalid if the
+    disk fails to read it.
+    """
+    return [
+        voter
+        for voter in state.membership.voters
+        if voter.report is None and (voter.has_problem(Reason.DATA_CORRUPT) or not missing_data_reason(state, voter))
+    ]
+
+
+def missing_data_reason(state: ClusterState, member: MemberState) -> str | None:
+    """Return the proof that the member has no usable data, or `None` if it may have some."""
+    claim = member.claim
+    if claim is None:
+        return "Its PersistentVolumeClaim does not exist."
+    if claim.is_terminating:
+        return "Its volume is being deleted and is lost when its pod stops."
+    if claim.phase == "Lost":
+        return "Its volume is lost."
+    return bootstrap_guard_error(state, member) if member.report is None else None
+
+
+def report_of(state: ClusterState, name: str) -> MemberReport | None:
+    """Return the member's etcd status from this reconcile, or `None` if it did not respond."""
+    return next((member.report for member in state.membership.members if member.name == name), None)
+
+
+def _responding_voters(state: ClusterState) -> list[MemberState]:
+    return [member for member in state.membership.voters if member.report is not None and not member.foreign]
+
+
+def _raft_index(member: MemberState) -> int:
+    report = member.report
+    return report.raft_index if report else 0

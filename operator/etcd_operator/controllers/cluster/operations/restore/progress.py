@@ -1,0 +1,263 @@
+"""Computes `status.restore` from the request and the stored records, so that a stale status cannot affect it.
+
+`staging` describes the states of a restore. The cutover is the part in which all members stop and then start with the
+restored data.
+"""
+
+from datetime import datetime, timedelta
+
+from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED, RestorePhase, RestoreProgress
+from etcd_operator.controllers.cluster.operations.common.shutdown import (
+    describe_pending_shutdown,
+    pods_using_member_volumes,
+)
+from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
+from etcd_operator.controllers.cluster.operations.restore.request import (
+    ABANDONED_MESSAGE,
+    consent_problem,
+    describe_cutover_blocker,
+    describe_missing_backup,
+    describe_unconfirmed_fence,
+    describe_unrelated_backup,
+    hash_restore_request,
+    is_bootstrap_backup_skipped,
+    is_refused_as_abandoned,
+    pending_restore_request,
+    requested_restore,
+    restore_annotation_error,
+    restore_request_problem,
+    staging_volume_of,
+)
+from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
+from etcd_operator.controllers.cluster.operations.restore.staging import describe_staging
+from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore, Restored
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
+from etcd_operator.controllers.cluster.state.fence import migration_fences
+from etcd_operator.controllers.cluster.state.members import Quorum
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.problem import sentences
+
+#: How long members may take to stop or start during a cutover before the status reports a problem.
+CUTOVER_GRACE_PERIOD = timedelta(seconds=60)
+#: Reported if a cluster should have been created from a backup but adopted existing data.
+BACKUP_SKIPPED_MESSAGE = (
+    "The backup in spec.bootstrap.from was not restored. The cluster uses the retained volumes of an earlier "
+    "EtcdCluster with this name. To restore the backup, create an EtcdRestore with clusterRef, or delete this "
+    "EtcdCluster and its PersistentVolumeClaims and create it again."
+)
+_UNCHANGED_MESSAGE = "The cluster's data is unchanged."
+
+
+def restore_refusal_message(state: ClusterState) -> str | None:
+    """Return why the requested restore is refused, or `None` if it can proceed or there is no request."""
+    if parse_error := restore_annotation_error(state):
+        return parse_error
+    request, restore = pending_restore_request(state), state.desired.restore
+    if request is None:
+        return None
+    if restore is not None and restore.phase == "Failed" and restore.request_hash == hash_restore_request(request):
+        return restore.problem
+    return None if restore is not None else restore_request_problem(state, request)
+
+
+def describe_unexpected_data(state: ClusterState) -> str | None:
+    """Return why the data is not that of the requested backup, or `None` if it is or the user has accepted it."""
+    desired = state.desired
+    if not desired.bootstrapped:
+        return describe_unrelated_backup(state)
+    if state.observed.cluster.metadata.annotations.get(ACCEPT_DATA) == desired.cluster_id:
+        return None
+    accept = f"To keep the current data, annotate the EtcdCluster with {ACCEPT_DATA}={desired.cluster_id}."
+    if desired.restored and desired.restored.phase == "Failed":
+        remedy = "To replace the data, create an EtcdRestore with clusterRef."
+        return sentences("The restored data failed verification.", desired.restored.problem, remedy, accept)
+    return sentences(BACKUP_SKIPPED_MESSAGE, accept) if is_bootstrap_backup_skipped(state) else None
+
+
+def is_in_cutover(state: ClusterState) -> bool:
+    """Whether the members are stopped for a cutover, or are starting after one within the grace period."""
+    if state.desired.stopped_for_restore:
+        return True
+    is_starting = state.desired.restored is not None and state.desired.restored.phase == "Starting"
+    return is_starting and state.membership.quorum is not Quorum.HEALTHY and _is_within_grace_period(state)
+
+
+def cutover_delay_message(state: ClusterState) -> str | None:
+    """Return why the members are still stopped for a cutover, or `None` if it is not delayed."""
+    desired = state.desired
+    if not desired.stopped_for_restore:
+        return None
+    if state.observed.cluster.spec.paused:
+        return "The members are stopped for a restore. Set spec.paused to false to continue."
+    record = desired.restore or desired.restored
+    if record is None or state.observed.at - datetime.fromisoformat(record.since) < CUTOVER_GRACE_PERIOD:
+        return None
+    details = describe_pending_shutdown(state, pods_using_member_volumes(state))
+    return sentences("The members are stopped for a restore.", details) if details else None
+
+
+def _is_within_grace_period(state: ClusterState) -> bool:
+    restored = state.desired.restored
+    return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < CUTOVER_GRACE_PERIOD
+
+
+def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
+    """Return the progress of the requested restore, or else of the last one. Return `None` if there is neither."""
+    desired, request = state.desired, requested_restore(state)
+    restored = desired.restored
+    if request is None and desired.awaits_backup:
+        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Staging", describe_missing_backup(state))
+    if request is None and is_bootstrap_backup_skipped(state):
+        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
+    if request is None:
+        return _progress_after_cutover(state, restored) if restored else None
+    if pending_restore_request(state) is None:
+        if request_key(request.id, rollback=request.rollback) in desired.restore_history:
+            if restored and restored.id == request.id:
+                return _progress_after_cutover(state, restored)
+            message = "This request was completed earlier and is not repeated."
+            phase: RestorePhase = "RolledBack" if request.rollback else "Completed"
+            return _build_progress(state, request.id, phase, message)
+        if request.rollback:
+            return _build_progress(state, request.id, "RolledBack", f"Nothing was restored. {_UNCHANGED_MESSAGE}")
+    if ended := consent_problem(state, request):
+        failed = _build_progress(state, request.id, "Failed", sentences(ended.message, _UNCHANGED_MESSAGE))
+        return failed.model_copy(update={"reason": ROLLBACK_FAILED if request.rollback else ended.reason})
+    if pending_restore_request(state) is None:
+        failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
+        return failed.model_copy(update={"reason": RESTORE_ABANDONED})
+    if cause := restore_refusal_message(state):
+        effect = _UNCHANGED_MESSAGE if desired.bootstrapped else "The cluster is not created until this is corrected."
+        if desired.restore and desired.restore.error_code == ErrorCode.BACKUP_DAMAGED and not request.rollback:
+            effect += " Restore another backup."
+        failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
+        if request.rollback:
+            return failed.model_copy(update={"reason": ROLLBACK_FAILED})
+        if desired.restore is None and is_refused_as_abandoned(state, request):
+            return failed.model_copy(update={"reason": RESTORE_ABANDONED})
+        if desired.restore and desired.restore.error_code and request.location:
+            details = {"reason": desired.restore.error_code, "backup": request.location.stored_name, "error": cause}
+            return failed.model_copy(update=details)
+        return failed
+    if desired.restore is None or desired.restore.id != request.id:
+        message = f"Waiting for EtcdCluster {desired.names.name} to start the request. Its status shows any delay."
+        if desired.is_hibernated:
+            message = f"Waiting because EtcdCluster {desired.names.name} is hibernated."
+        if state.observed.cluster.spec.paused:
+            message = f"Waiting because spec.paused is true in EtcdCluster {desired.names.name}."
+        return _build_progress(state, request.id, "RollingBack" if request.rollback else "Staging", message)
+    return _progress_before_cutover(state, desired.restore)
+
+
+def reported_history(state: ClusterState, current: RestoreProgress | None) -> tuple[str, ...] | None:
+    """Return the restore history for the status, including a request that has just ended without changing data.
+
+    An EtcdRestore withdraws its request as soon as the status reports that the request has ended. The status update
+    that reports the end must therefore also add the request to the history.
+    """
+    history = set(state.desired.restore_history)
+    if current and current.phase in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP_REQUEST_ID, *history):
+        history.add(current.id + ABANDONED_SUFFIX)
+    return tuple(sorted(history)) or None
+
+
+def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestoreProgress:
+    problem = None
+    if restore.phase == "Stopping":
+        phase: RestorePhase = "Stopping"
+        message = (
+            cutover_delay_message(state)
+            or f"All volumes are staged. The members are stopping to switch to {_describe_data(restore)}."
+        )
+    else:
+        phase = "Staging"
+        volumes = [staging_volume_of(state, restore, member) for member in restore.members]
+        message = describe_staging(state, restore, volumes)
+        pod_problems = (
+            f"Member {volume.member}: {volume.problem}" for volume in volumes if volume.pod and volume.problem
+        )
+        problem = describe_relay_problem(state) or describe_cutover_blocker(state) or next(pod_problems, None)
+        problem = describe_unrelated_backup(state) or problem
+        if problem is None and all(volume.done for volume in volumes):
+            problem = describe_unconfirmed_fence(state, restore)
+    result = _build_progress(state, restore.id, "RollingBack" if restore.rollback else phase, message)
+    return result.model_copy(update={"error": problem})
+
+
+def _describe_data(restore: Restore | Restored) -> str:
+    return "the pre-restore data" if restore.rollback else "the restored data"
+
+
+def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreProgress:
+    revision, rollback = restored.revision, restored.rollback
+    match restored.phase:
+        case "Completed" if rollback:
+            warning = f"The latest writes may be missing, because some data could not be read. {restored.problem}"
+            outcome = "The cluster serves the pre-restore data again."
+            message = sentences(outcome, warning if restored.problem else "", _describe_second_outage(state))
+            result = _build_progress(state, restored.id, "RolledBack", message)
+        case "Completed":
+            fence = (
+                "The cluster rejects writes until the migration's fence, an etcd alarm, is disarmed."
+                if migration_fences(state)
+                else None
+            )
+            message = sentences("All members have the restored data.", fence, _describe_second_outage(state))
+            result = _build_progress(state, restored.id, "Completed", message)
+        case "Failed":
+            message = sentences(restored.problem, "The cluster still serves this data.", _describe_remedies(state))
+            result = _build_progress(state, restored.id, "Failed", message)
+            if rollback:
+                result = result.model_copy(update={"reason": ROLLBACK_FAILED})
+        case _:
+            result = _build_progress(
+                state, restored.id, "RollingBack" if rollback else "Starting", _starting_message(state, restored)
+            )
+    return result.model_copy(update={"cluster_id": state.desired.cluster_id, "revision": revision})
+
+
+def _describe_second_outage(state: ClusterState) -> str | None:
+    """Warn that the only member must restart once more, because a client has lost read access."""
+    access = state.desired.access
+    if len(state.desired.members) > 1 or access is None or not (access.is_restart_due or access.outdated_pods):
+        return None
+    return "A short outage follows, because the only member restarts to end the watches of clients that lost access."
+
+
+def _starting_message(state: ClusterState, restored: Restored) -> str:
+    members = state.membership
+    if delay := cutover_delay_message(state):
+        return delay
+    if denial := denied_read(state):
+        return f"The restored data is not verified yet. {denial.message}"
+    if members.quorum is Quorum.HEALTHY and members.unhealthy and not _is_within_grace_period(state):
+        return f"The restored data is in use. It is verified when all members are healthy. {members.unhealthy_message}"
+    if members.quorum is Quorum.HEALTHY or state.desired.stopped_for_restore or _is_within_grace_period(state):
+        return f"The members are starting with {_describe_data(restored)}. The operator then verifies it."
+    return (
+        f"The restored cluster has no quorum. {members.unhealthy_message} {_describe_remedies(state)} "
+        "To continue from one member, set spec.recovery.forceFrom."
+    )
+
+
+def _describe_remedies(state: ClusterState) -> str:
+    """Describe the user's options after a restore with a bad result."""
+    restored = state.desired.restored
+    if restored is None or restored.rollback or not rollback_sources(state):  # A rollback cannot be rolled back.
+        return "To replace the data, create an EtcdRestore with clusterRef."
+    return (
+        "To return to the pre-restore data, set spec.rollback: true in this EtcdRestore. "
+        "To restore another backup, delete this EtcdRestore and create a new one."
+    )
+
+
+def _build_progress(state: ClusterState, request_id: str, phase: RestorePhase, message: str) -> RestoreProgress:
+    """Build the progress. `since` is preserved while the request and the phase stay the same."""
+    previous = state.observed.cluster.status.restore
+    is_unchanged = previous is not None and (previous.id, previous.phase) == (request_id, phase)
+    since = previous.since if previous and is_unchanged else state.observed.at
+    reason = "RestoreFailed" if phase == "Failed" else None
+    return RestoreProgress(id=request_id, phase=phase, reason=reason, message=message, since=since)

@@ -1,0 +1,387 @@
+"""Reads and validates the restore request, and evaluates the staging progress of each volume.
+
+Staging writes the restored data to a new directory on each member's volume, and the cutover switches the members to
+it. The modules `staging` and `cutover` act on the results of this module, and `progress` reports them.
+
+A fence is an etcd alarm that a migration raises to block writes, and lifting the fence disarms the alarm. See
+`core.etcd.fence`.
+"""
+
+import hashlib
+import json
+import re
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from pydantic import ValidationError
+
+from etcd_operator.api.cluster.restore import BackupSource, RestoreRequest
+from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod
+from etcd_operator.controllers.cluster.operations.restore.rollback import diagnose_rollback_pod, rollback_sources
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import FETCH_CONTAINER, FINISH_CONTAINER
+from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
+from etcd_operator.controllers.cluster.state.observation import NodeAvailability
+from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.restorable import version_problem
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
+from etcd_operator.core.etcd.fence import MAX_FENCES
+from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.views import Claim, Pod
+from etcd_operator.core.problem import Problem, sentences
+
+#: Bounds on the delay before staging is retried. The delay is half of the time spent so far.
+MIN_STAGING_RETRY_DELAY, MAX_STAGING_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=5)
+_NO_EXPANSION_MESSAGE = (
+    "Volumes are not expanded before bootstrap, so delete the EtcdCluster and its empty PersistentVolumeClaims, and "
+    "create it again with the larger size."
+)
+ABANDONED_MESSAGE = "This restore failed or was canceled earlier. To try again, use a different name."
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DownloadedBackup:
+    """The fields of a backup's manifest that a restore needs.
+
+    The snapshot's revision is between `revision` and `latest_revision`, inclusive.
+    `keys` is the key count at `revision`, or `None` if an imported snapshot has too many to count.
+    `cluster_id` is that of the etcd cluster that was backed up, or "" for an imported snapshot.
+    """
+
+    revision: int
+    latest_revision: int
+    keys: int | None
+    version: str
+    sha256: str
+    is_auth_enabled: bool
+    cluster_id: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingVolume:
+    """The staging progress of one member's volume.
+
+    Attributes:
+        problem: Why staging makes no progress, if known.
+        permanent: Whether a retry would fail in the same way.
+        error_code: The agent's `ErrorCode` for a permanent problem, or "".
+        backup: The downloaded backup, or `None` if the pod has not reported one.
+        fences: The IDs of the fences in the staged data, in hex. Empty until it is `done`.
+    """
+
+    member: str
+    claim: Claim | None
+    pod: Pod | None
+    done: bool = False
+    problem: str | None = None
+    permanent: bool = False
+    error_code: str = ""
+    backup: DownloadedBackup | None = None
+    fences: tuple[str, ...] = ()
+
+
+def requested_restore(state: ClusterState) -> RestoreRequest | None:
+    """Return the restore request, if any. A new cluster has it in its spec, and an existing one in an annotation."""
+    desired, observed = state.desired, state.observed
+    if desired.awaits_backup:
+        source = desired.spec.bootstrap.from_
+        if source is None or source.location is None:
+            return observed.backup
+        decryption = desired.spec.bootstrap.decryption
+        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
+    return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
+
+
+def describe_missing_backup(state: ClusterState) -> str:
+    """Describe why the backup in `spec.bootstrap.from` is not available yet."""
+    missing = state.observed.backup_problem
+    return f"Waiting for the initial backup. {missing.message}" if missing else "Looking for the backup."
+
+
+def restore_annotation_error(state: ClusterState) -> str | None:
+    """Return why the restore annotation is invalid, or `None` if it is valid or absent."""
+    text = state.observed.cluster.metadata.annotations.get(n.RESTORE)
+    if not text:
+        return None
+    try:
+        RestoreRequest.model_validate_json(text)
+    except ValidationError as error:
+        first = error.errors()[0]
+        path = ".".join(str(part) for part in first["loc"])
+        return (
+            f"The annotation {n.RESTORE} is not a valid restore request: {path + ': ' if path else ''}{first['msg']}."
+        )
+    return None
+
+
+def pending_restore_request(state: ClusterState) -> RestoreRequest | None:
+    """Return the request that still needs action, or `None` if there is none or it was completed."""
+    request, history = requested_restore(state), state.desired.restore_history
+    if request is None:
+        return None
+    if request_key(request.id, rollback=request.rollback) in history:
+        return None
+    if request.rollback and request.id not in history:
+        return None  # The cutover never happened, so there is nothing to roll back.
+    restore = state.desired.restore
+    if is_abandoned(state, request) and restore is not None and restore.phase != "Failed":
+        # Reapplied manifests can contain the progress of an abandoned restore, which must not resume.
+        # Without a pending request, that progress is cleared. The next reconcile then rejects the request.
+        return None
+    return request
+
+
+def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
+    """Return whether this restore failed or was canceled earlier.
+
+    Its request can reappear if someone applies an earlier backup of the Kubernetes objects.
+    """
+    return not request.rollback and request.id + ABANDONED_SUFFIX in state.desired.restore_history
+
+
+def bootstrap_history_entry(source: BackupSource) -> str:
+    """Return the restore history entry for the backup that a cluster was bootstrapped from."""
+    return f"{BOOTSTRAP_REQUEST_ID}.{hash_restore_request(source)}"
+
+
+def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
+    """Whether the backup in `spec.bootstrap.from` was skipped because retained volumes had data.
+
+    This is decided when the volumes are adopted, and read from the status afterward. The claims are no evidence later,
+    because member replacements may have recreated all of them.
+    """
+    desired, status = state.desired, state.observed.cluster.status
+    source = desired.spec.bootstrap.from_
+    if source is None or not desired.bootstrapped or desired.restored is not None:
+        return False
+    if state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE) in desired.restore_history:
+        return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
+    if bootstrap_history_entry(source) in desired.restore_history:
+        return False
+    reported = status.restore
+    is_reported = reported is not None and reported.id == BOOTSTRAP_REQUEST_ID and reported.phase == "Failed"
+    return is_reported or status.bootstrap is None
+
+
+def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
+    """Return the hash of an input of a restore. The restore starts over when the hash changes."""
+    fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
+    return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]
+
+
+def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str | None:
+    """Return why the request cannot be executed now, or `None` if it can."""
+    if cause := _find_refusal_cause(state, request):
+        return cause
+    return ABANDONED_MESSAGE if is_abandoned(state, request) else None
+
+
+def is_refused_as_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
+    """Return whether an earlier failure or cancellation is the only reason to refuse the request."""
+    return is_abandoned(state, request) and _find_refusal_cause(state, request) is None
+
+
+def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | None:
+    """Return why the user's consent no longer covers the request. It must hold until the members switch."""
+    cluster_id = state.desired.cluster_id
+    if request.expires_at and state.observed.at >= request.expires_at:
+        message = "The request has expired."
+        if request.rollback:
+            message += " To request it again, set spec.rollback to false, wait for the status, and set it to true."
+        return Problem(reason=RestoreReason.EXPIRED, message=message)
+    if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
+        message = "The cluster was created, restored or recovered after the request."
+        return Problem(reason=RestoreReason.SUPERSEDED, message=message)
+    return None
+
+
+def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | None:
+    desired = state.desired
+    if problem := consent_problem(state, request):
+        return problem.message
+    if desired.in_memory:
+        return (
+            "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with "
+            "persistent storage and spec.bootstrap.from."
+        )
+    if request.rollback:
+        return _rollback_problem(state, request) or fence_problem(state, request)
+    if request.location is None:
+        return "The restore request does not specify a backup."
+    if len(desired.restore_history) >= MAX_HISTORY_ENTRIES:
+        return f"The restore history has reached {MAX_HISTORY_ENTRIES} entries. Restore into a new EtcdCluster instead."
+    if mismatch := version_problem(request.etcd_version or "", desired.spec.version):
+        return mismatch.message
+    return fence_problem(state, request)
+
+
+def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
+    """Return why a fence, or the lack of one, forbids the request. This can change until the members have stopped.
+
+    Without a quorum, an ordinary restore proceeds despite a fence, because it may be the only way to get the data back.
+    """
+    restored = state.desired.restored
+    if request.rollback and restored and restored.migration_fences:
+        if set(restored.migration_fences).issubset(migration_fences(state)):
+            return None
+        return (
+            "The fence of the migrated data is no longer reported, so clients may have written to it. A rollback "
+            "would leave the cluster empty. To return to earlier data, restore a backup."
+        )
+    if request.for_migration and not request.rollback:
+        return _migration_problem(state)
+    if state.membership.confirmed and migration_fences(state):
+        return sentences(FENCED_MESSAGE, "Replacing its data would remove the fence.", describe_lifting(state))
+    return None
+
+
+def describe_unconfirmed_fence(state: ClusterState, restore: Restore) -> str | None:
+    """Describe why the cutover must wait for a quorum, or return `None` if it need not.
+
+    A restore for a migration and its rollback both require a fence. Only a quorum can confirm that the fence has not
+    been lifted since the status reported it. There is one exception: a migration lifts the fence of the restored data
+    only after the restore has completed, so an incomplete restore can be rolled back without a quorum.
+    """
+    restored = state.desired.restored
+    may_be_open = restored is not None and bool(restored.migration_fences) and restored.phase == "Completed"
+    needs_fence = restore.for_migration or (restore.rollback and may_be_open)
+    if needs_fence and not state.membership.confirmed:
+        return "Waiting for a quorum to confirm that the cluster is fenced."
+    return None
+
+
+def _migration_problem(state: ClusterState) -> str | None:
+    """Return why a restore for a migration must not replace the cluster's data, or `None` if no reason is known.
+
+    Without a fence, clients could write to the cluster. The restore would discard those writes, and could lower the
+    revision.
+    """
+    members, restored = state.membership, state.desired.restored
+    if members.confirmed and not migration_fences(state):
+        return (
+            "A restore with forMigration requires a fenced cluster. Use an EtcdMigration, or restore without "
+            "forMigration."
+        )
+    if restored and set(restored.migration_fences).intersection(migration_fences(state)):
+        # Rolling back the second copy would lift the fence of the first.
+        return f"The cluster still holds the fenced copy from restore {restored.id}. Roll that restore back first."
+    return None
+
+
+def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | None:
+    restored = state.desired.restored
+    if restored is None:
+        return "The cluster no longer has a record of the pre-restore data."
+    if restored.id != request.id or restored.rollback:
+        return "Only the last restore can be rolled back, and another restore followed this one."
+    if not restored.previous_cluster_id:
+        return "The cluster was created from this backup, so it has no pre-restore data."
+    if version_problem(restored.version, state.desired.spec.version):
+        return (
+            f"The pre-restore data is from etcd {restored.version}, which etcd {state.desired.spec.version} cannot "
+            f"read. Return the cluster to {restored.version} first."
+        )
+    # The claims list the pre-restore data only at the end of the switch, and no rollback starts before then.
+    if restored.phase != "Switching" and not rollback_sources(state):
+        return "The pre-restore data is no longer available (retention: spec.healing.oldDataRetention)."
+    return None
+
+
+def staging_pod_mark(restore: Restore, claim: Claim) -> str:
+    """Return the annotation value that ties a staging pod to this restore attempt and this claim."""
+    return f"{restore.directory_id}/{claim.uid}"
+
+
+def staging_volume_of(state: ClusterState, restore: Restore, member: str) -> StagingVolume:
+    """Return the staging progress of a member's volume."""
+    names, objects = state.desired.names, state.observed.objects
+    claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.staging_pod(member))
+    if claim is None or claim.is_terminating or not claim.is_bound:
+        return StagingVolume(member=member, claim=None, pod=pod, problem="The volume is not available yet.")
+    if claim.annotations.get(n.CLUSTER_ID, "") not in ("", state.desired.cluster_id):
+        return StagingVolume(
+            member=member, claim=None, pod=pod, problem="The volume holds another etcd cluster's data."
+        )
+    if pod is None or pod.is_terminating or task_of(pod, Purpose.RESTORE) != staging_pod_mark(restore, claim):
+        return StagingVolume(member=member, claim=claim, pod=None)
+    volume = StagingVolume(member=member, claim=claim, pod=pod, backup=_downloaded_backup(pod))
+    status = helper_status(pod, FINISH_CONTAINER)
+    if isinstance(status, Succeeded):
+        if volume.backup is None and pod.container(FETCH_CONTAINER).terminated:
+            # Without the manifest, the backup's digest, version and revision cannot be checked.
+            problem = f"The result of pod {pod.name} is unreadable. Check that the agent image matches the operator."
+            return replace(volume, problem=problem, permanent=True)
+        return replace(volume, done=True, fences=_staged_fences(status))
+    if restore.rollback and (diagnosis := diagnose_rollback_pod(pod)):
+        problem, permanent = diagnosis
+        return replace(volume, problem=problem, permanent=permanent)
+    if isinstance(status, Failed) and status.code == ErrorCode.INSUFFICIENT_SPACE and not state.desired.bootstrapped:
+        problem = sentences(status.message, _NO_EXPANSION_MESSAGE)
+        return replace(volume, problem=problem, permanent=not status.retryable, error_code=status.code)
+    if isinstance(status, Failed) and not status.retryable:
+        return replace(volume, problem=status.message, permanent=True, error_code=status.code)
+    return replace(volume, problem=diagnose_helper_pod(state, member, pod))
+
+
+def describe_cutover_blocker(state: ClusterState) -> str | None:
+    """Describe an unreachable node that has a member's pod, or return `None` if there is none.
+
+    The pod's termination could not be confirmed. The cluster would stay down until the node returns or is deleted.
+    """
+    for member, placement in state.observed.placements.items():
+        pod = state.observed.objects.pods.get(member)
+        if pod is not None and placement.pod_node_state is NodeAvailability.NOT_READY:
+            message = f"The members cannot be stopped while node {pod.node} of {member} is unreachable."
+            return f"{message} If the node is permanently shut down, delete the Node."
+    return None
+
+
+def describe_unrelated_backup(state: ClusterState) -> str | None:
+    """Describe why a new cluster must not start from the backup that it has downloaded, or return `None`."""
+    restore, source = state.desired.restore, state.desired.spec.bootstrap.from_
+    if restore is None or restore.phase != "Staging" or source is None or state.desired.bootstrapped:
+        return None
+    source_hash = hash_restore_request(source)
+    backups = filter(None, (staging_volume_of(state, restore, member).backup for member in restore.members))
+    refusals = (describe_refused_backup(state.observed, source_hash, backup.cluster_id) for backup in backups)
+    return next(filter(None, refusals), None)
+
+
+def next_retry_time(pod: Pod, restore: Restore, now: datetime) -> datetime:
+    """Return when a failed staging or relay pod may be replaced."""
+    finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
+    last = pod.plausible_time(max(filter(None, finish_times), default=None), now)
+    return last + min(
+        max((last - datetime.fromisoformat(restore.since)) / 2, MIN_STAGING_RETRY_DELAY), MAX_STAGING_RETRY_DELAY
+    )
+
+
+def _staged_fences(status: Succeeded) -> tuple[str, ...]:
+    """Return the fence IDs that the staging pod's last container reported. The operator disarms no other fences."""
+    fences = status.result.get("fences")
+    return tuple(str(fence)[:16] for fence in fences[:MAX_FENCES]) if isinstance(fences, list) else ()
+
+
+def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
+    """Parse the result of the download container. Returns `None` unless it succeeded with a valid message."""
+    status = helper_status(pod, FETCH_CONTAINER)
+    if not isinstance(status, Succeeded):
+        return None
+    cluster_id = str(status.result.get("cluster_id"))
+    try:
+        return DownloadedBackup(
+            revision=int(status.result["revision"]),
+            latest_revision=int(status.result["latest_revision"]),
+            keys=None if status.result["keys"] is None else int(status.result["keys"]),
+            version=str(status.result["etcd_version"]),
+            sha256=str(status.result["snapshot_sha256"]),
+            is_auth_enabled=bool(status.result.get("auth_enabled")),
+            cluster_id=cluster_id if re.fullmatch("[0-9a-f]{1,16}", cluster_id) else "",
+        )
+    except (ValueError, KeyError, TypeError):
+        return None

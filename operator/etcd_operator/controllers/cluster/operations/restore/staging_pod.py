@@ -1,0 +1,219 @@
+"""Builds the staging pods, which write restored data to a new directory on a member's volume.
+
+The member keeps serving from its current directory meanwhile. The containers run in order: one downloads the snapshot,
+`etcdutl` restores it for this member, and the last one renames the complete directory. See `agent.restore.stage`.
+
+A rollback returns to the data from before the last restore. It takes its snapshot from a standalone etcd on that data,
+because the last writes may exist only in the write-ahead log. Before that, log reader pods report each member's last
+log entry, to determine which member's data to use.
+"""
+
+from dataclasses import dataclass, replace
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.controllers.cluster.operations.common.volume_pod import (
+    helper_metadata,
+    log_reader,
+    volume_agent_container,
+    volume_etcd_container,
+    volume_pod_spec,
+    with_volume_settings,
+)
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.records import Restore, Restored
+from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
+from etcd_operator.core.backup.store_access import StoreAccess
+from etcd_operator.core.etcd.config import etcd_command
+from etcd_operator.core.helper.pod import (
+    Purpose,
+    helper_pod,
+    loopback_tls,
+)
+from etcd_operator.core.helper.protocol import STAGING_SUFFIX
+from etcd_operator.core.kube.names import Manifest
+
+#: Downloads the backup and reports the values of its manifest on exit.
+FETCH_CONTAINER = "fetch"
+#: Serves the existing data that is copied.
+SOURCE_CONTAINER = "source"
+#: Runs etcdutl.
+RESTORE_CONTAINER = "restore"
+#: Exits last, when the directory is complete. It reports the alarms in the data with which a migration blocked writes
+#: (see `core.etcd.fence`).
+FINISH_CONTAINER = "finish"
+#: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
+_CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StagingTarget:
+    """Where and how a staging pod runs.
+
+    Attributes:
+        node: The node name, or "" to let the scheduler choose.
+        image: The agent image.
+        marker: The annotation value that identifies the pod's task.
+    """
+
+    member: str
+    node: str
+    image: str
+    marker: str
+
+
+def build_staging_pod(
+    desired: DesiredCluster,
+    restore: Restore,
+    access: StoreAccess,
+    target: StagingTarget,
+    *,
+    requested_quota_bytes: int = 0,
+) -> Manifest:
+    """Build the pod that stages a backup on a member's volume.
+
+    The data must fit in the applied quota or in the requested one. A cluster without a quorum can apply a larger
+    quota only after the restore.
+    """
+    quota_bytes = max(desired.spec.options.quota_backend_bytes.bytes, requested_quota_bytes)
+    limit = [] if restore.for_migration else [f"--max-revision={restore.max_source_revision}"]
+    fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", *limit)
+    fetch["command"].append(f"--quota-bytes={quota_bytes}")
+    fetch["env"] = list(access.env)
+    fetch["volumeMounts"] += access.mounts
+    etcdutl, finish = _restore_containers(desired, restore, target.member, target.image)
+    etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum, if there is one.
+    return _pod(desired, target, [fetch, etcdutl, finish], access)
+
+
+def rollback_log_pod(desired: DesiredCluster, source: str, target: StagingTarget) -> Manifest:
+    """Build the pod that reports the last log entry in the directory `source`."""
+    return _pod(desired, target, [log_reader(desired, target.image, source)])
+
+
+def rollback_pod(desired: DesiredCluster, restore: Restore, restored: Restored, target: StagingTarget) -> Manifest:
+    """Build the pod that stages the data from before `restored`, with the etcd version that served that data."""
+    spec = desired.spec
+    if restored.version not in ("", spec.version):
+        image = spec.image.model_copy(update={"repository": restored.image}) if spec.image.is_pinned else spec.image
+        spec = spec.model_copy(update={"version": restored.version, "image": image})
+    return _pod(desired, target, copy_containers(desired, restore, spec, target.member, target.image))
+
+
+def copy_containers(
+    desired: DesiredCluster, restore: Restore, source_spec: EtcdClusterSpec, member: str, image: str
+) -> list[Manifest]:
+    """Build the containers that copy a data directory to a new one with a higher revision.
+
+    Args:
+        source_spec: Provides the etcd version and image that read the source directory.
+        image: The agent image.
+    """
+    previous = replace(desired, spec=source_spec, template_revision="")
+    tls = f"{_staging_directory(desired, restore.directory_id)}/tls"
+    save = [
+        "etcdctl",
+        f"--endpoints={_CLIENT_URL}",
+        f"--cacert={tls}/ca.crt",
+        f"--cert={tls}/tls.crt",
+        f"--key={tls}/tls.key",
+        "snapshot",
+        "save",
+        _snapshot_path(desired, restore.directory_id),
+    ]
+    return [
+        _stage_container(desired, restore, image, "prepare", "stage-copy", f"--source={restore.source}"),
+        _standalone_etcd(previous, restore.source, tls),
+        volume_etcd_container(previous, "save", save),
+        *_restore_containers(desired, restore, member, image),
+    ]
+
+
+def _restore_containers(desired: DesiredCluster, restore: Restore, member: str, image: str) -> list[Manifest]:
+    """Build the containers that turn the snapshot into a data directory."""
+    return [
+        volume_etcd_container(desired, RESTORE_CONTAINER, _restore_command(desired, restore, member)),
+        _stage_container(desired, restore, image, FINISH_CONTAINER, "stage-finish"),
+    ]
+
+
+def _pod(
+    desired: DesiredCluster, target: StagingTarget, containers: list[Manifest], access: StoreAccess | None = None
+) -> Manifest:
+    """Build a staging pod. It does not restart, because all steps must be repeated after a failure."""
+    metadata = helper_metadata(desired, desired.names.staging_pod(target.member), Purpose.RESTORE)
+    spec = volume_pod_spec(desired, target.member, target.node)
+    if access:
+        metadata["labels"] |= access.labels
+        spec["volumes"] += access.volumes
+    pod = helper_pod(Purpose.RESTORE, target.marker, metadata=metadata, spec=spec, containers=containers)
+    pod = with_volume_settings(desired, pod)
+    if access and access.service_account:
+        pod["spec"]["serviceAccountName"] = access.service_account
+    return pod
+
+
+def _restore_command(desired: DesiredCluster, restore: Restore, member: str) -> list[str]:
+    """Build the etcdutl command. `--mark-compacted` forces clients that watch an older revision to list again.
+
+    A migration's copy keeps its revisions and history, so that the clients of its source can continue their watches.
+    """
+    bump_flags = [] if restore.for_migration else [f"--bump-revision={restore.revision_bump}", "--mark-compacted"]
+    restored = replace(desired, bootstrap_id=restore.directory_id)
+    initial_cluster = ",".join(f"{name}={restored.peer_url(name)}" for name in sorted(restore.members))
+    return [
+        "etcdutl",
+        "snapshot",
+        "restore",
+        _snapshot_path(desired, restore.directory_id),
+        f"--data-dir={_staging_directory(desired, restore.directory_id)}/data",
+        f"--name={member}",
+        f"--initial-cluster={initial_cluster}",
+        f"--initial-cluster-token={restored.token}",
+        f"--initial-advertise-peer-urls={restored.peer_url(member)}",
+        *bump_flags,
+    ]
+
+
+def _staging_directory(desired: DesiredCluster, directory_id: str) -> str:
+    return desired.names.data_directory(directory_id) + STAGING_SUFFIX
+
+
+def _snapshot_path(desired: DesiredCluster, directory_id: str) -> str:
+    return f"{_staging_directory(desired, directory_id)}/snapshot.db"
+
+
+def _stage_container(
+    desired: DesiredCluster, restore: Restore, image: str, name: str, subcommand: str, *flags: str
+) -> Manifest:
+    arguments = [subcommand, desired.names.data_root, restore.directory_id, *flags]
+    return volume_agent_container(desired, name, image, arguments)
+
+
+def _standalone_etcd(desired: DesiredCluster, directory: str, tls: str) -> Manifest:
+    """Build a sidecar that runs a single-member etcd on `directory`, which remains a valid data directory.
+
+    The flags make etcd exit if the directory is empty. See the bootstrap guard in `resources.config_map`.
+    """
+    command = etcd_command(
+        desired.spec.version,
+        "--name=source",
+        f"--data-dir={desired.names.data_directory(directory)}",
+        "--force-new-cluster",
+        "--initial-cluster-state=existing",
+        f"--initial-cluster=source={_PEER_URL}",
+        f"--initial-advertise-peer-urls={_PEER_URL}",
+        f"--listen-peer-urls={_PEER_URL}",
+        f"--listen-client-urls={_CLIENT_URL}",
+        f"--advertise-client-urls={_CLIENT_URL}",
+        f"--listen-metrics-urls=http://0.0.0.0:{_HEALTH_PORT}",
+        f"--quota-backend-bytes={desired.spec.options.quota_backend_bytes.bytes}",
+        *loopback_tls(tls),
+    )
+    probe = {
+        "httpGet": {"path": STANDALONE_READINESS_PATH, "port": _HEALTH_PORT},
+        "periodSeconds": 1,
+        "timeoutSeconds": 2,
+        "failureThreshold": 600,
+    }
+    container = volume_etcd_container(desired, SOURCE_CONTAINER, command)
+    return {**container, "restartPolicy": "Always", "startupProbe": probe}

@@ -1,0 +1,1 @@
+"""Restarts the members one at a time."""

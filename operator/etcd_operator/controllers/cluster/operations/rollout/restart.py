@@ -1,0 +1,317 @@
+"""Performs a rolling restart for changes that etcd cannot apply while it runs.
+
+For each member, the operator updates the configuration file, updates the pod template, deletes the pod, and waits for
+the member to recover. Members that are down go first, because the change may fix them. Followers are next. The leader
+transfers leadership and goes last. A member that does not recover stops the rollout.
+
+In this module, a revision identifies a version of the members' pod template and configuration, as in a StatefulSet. The
+target revision is the one that all members should reach. It is empty while the user's spec cannot be rolled out.
+"""
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
+from etcd_operator.controllers.cluster.operations.common.steps import Delete, FillLog, Plan
+from etcd_operator.controllers.cluster.operations.membership.changes import (
+    describe_membership_change,
+    is_caught_up,
+    move_leader,
+    plan_member_removal,
+    restart_precedes_scale_up,
+)
+from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
+from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_for
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
+from etcd_operator.controllers.cluster.state.desired.downgrade import member_downgrade_blocker, requested_downgrade
+from etcd_operator.controllers.cluster.state.desired.revision import is_rendering_outdated
+from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
+from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.problem import sentences
+
+#: After this time, a pod is certain to have the current files. Mounted Secrets lag by up to 90 s.
+SECRET_MOUNT_TIMEOUT = timedelta(minutes=2)
+
+
+def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
+    """Return the members whose configuration file or pod is outdated.
+
+    Without a target revision, no configuration file counts as outdated, but outdated pods are still replaced.
+    """
+    desired = state.desired
+    if not desired.bootstrapped:
+        return ()
+    return tuple(
+        member
+        for member in state.membership.members
+        if (desired.target_revision and desired.revision_of(member.name) != desired.target_revision)
+        or (member.active_pod and is_outdated(desired, member.name, member.active_pod))
+        or _missed_new_ca(state, member)
+    )
+
+
+def _missed_new_ca(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member rejects the new CA, which means that its pod started with an outdated CA bundle."""
+    rotating_ca, pod = state.rotating_ca, member.pod
+    if rotating_ca is None or pod is None or pod.is_terminating:
+        return False
+    handshake = state.observed.handshakes.get((rotating_ca.side, member.name))
+    age = pod.age(state.observed.at)
+    return handshake is not None and not handshake.accepted and age > SECRET_MOUNT_TIMEOUT
+
+
+def restart_next_member(state: ClusterState) -> Plan | None:
+    """Return the next step of the rolling restart."""
+    member = next_to_restart(state)
+    if member is None or restart_blocker(state, member):
+        return None
+    plan = _next_restart_step(state, member)
+    if plan is None:
+        return None
+    return with_checks(state, plan, pod_checks(state, member, state.desired.target_revision))
+
+
+def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
+    desired, members = state.desired, state.membership
+    cause = describe_restart_cause(state)
+    stop_reason = f"The member must restart. {cause}"
+    preparation_reason = f"Member {member.name} restarts next. {cause}"
+    if desired.in_memory and not desired.member_record(member.name).joining:
+        return plan_member_removal(state, member, (), stop_reason)  # The data is lost with the pod.
+    if member is members.leader and members.voter_count > 1 and member.healthy:
+        return move_leader(state, member, (member,), preparation_reason)
+    lacks_target = desired.target_revision and desired.revision_of(member.name) != desired.target_revision
+    if lacks_target and not member_downgrade_blocker(state.observed, desired, member.name):
+        return update_member_config(desired, member, preparation_reason)
+    return Plan.of(Delete.of(member.active_pod, stop_reason, drain_first=True)) if member.active_pod else None
+
+
+def next_to_restart(state: ClusterState) -> MemberState | None:
+    """Return the member that is restarting or restarts next, or `None` if there is none.
+
+    This is the first unblocked member in restart order, or the first member if all are blocked. During a membership
+    change, only members whose etcd cannot start are restarted, because the restart may allow them to join.
+    """
+    pending_members = members_to_restart(state)
+    if state.membership.confirmed and not restart_precedes_scale_up(state) and describe_membership_change(state):
+        pending_members = tuple(member for member in pending_members if member.cannot_run)
+    if not pending_members:
+        return None
+    desired, leader = state.desired, state.membership.leader
+    order = sorted(
+        pending_members,
+        key=lambda member: (
+            desired.revision_of(member.name) != desired.target_revision,  # Finish a started restart first.
+            not member.cannot_run,
+            member is leader,
+            desired.names.ordinal(member.name) or 0,
+        ),
+    )
+    return next((member for member in order if not restart_blocker(state, member)), order[0])
+
+
+def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
+    """Return why the member must not restart now, or `None` if it may.
+
+    A member whose etcd cannot start may restart although others are unhealthy: it serves no clients, and a restart may
+    fix it. Even so, a second member gets a new spec only after the first member works with that spec. A member with a
+    terminating claim is replaced instead of restarted.
+    """
+    if claim := deleted_claim(state, member):
+        return f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates."
+    if blocker := member_downgrade_blocker(state.observed, state.desired, member.name):
+        pod = member.active_pod
+        if pod is None or not is_outdated(state.desired, member.name, pod):
+            return blocker  # An outdated pod can still restart with its current version.
+    if member.cannot_run:
+        return _unproven_spec_blocker(state, member)
+    if member.is_defragmenting:
+        return member.unhealthy_message
+    if state.membership.has_corruption_alarm:
+        return "The CORRUPT alarm is active."
+    if state.membership.fences:
+        return FENCED_MESSAGE
+    if state.version_mismatch and state.desired.revision_of(member.name) != state.desired.target_revision:
+        return state.version_mismatch
+    for other in state.membership.members:
+        if other is not member and not other.healthy:
+            return other.unhealthy_message
+        if other is not member and not is_caught_up(state, other):
+            return f"Member {other.name} is catching up."
+        if other is not member and not other.is_pod_ready:
+            return f"Member {other.name} is not an endpoint of the Service yet."
+    return None if state.membership.confirmed else "The operator cannot reach a quorum."
+
+
+def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str | None:
+    desired = state.desired
+    if desired.target_revision == desired.revision:
+        return None
+    for other in state.membership.members:
+        has_target = desired.revision_of(other.name) == desired.target_revision
+        if other is not member and has_target and other.report is None and not _waits_for_quorum(state, other):
+            return other.unhealthy_message
+    return None
+
+
+def _waits_for_quorum(state: ClusterState, member: MemberState) -> bool:
+    """Whether etcd has started with its new spec, but too few members run. It serves no requests until more do."""
+    pod = member.active_pod
+    if pod is None or is_outdated(state.desired, member.name, pod) or not pod.container("etcd").started:
+        return False
+    startable = sum(not voter.cannot_run for voter in state.membership.voters)
+    return startable < state.membership.quorum_size
+
+
+def update_member_config(desired: DesiredCluster, member: MemberState, reason: str) -> Plan:
+    """Update the member's file to the target revision, and mark its pod as outdated.
+
+    A later reconcile updates the pod template.
+    """
+    pod = member.pod.uid if member.pod else ""
+    member_record = replace(desired.member_record(member.name), revision=desired.target_revision, outdated_pod=pod)
+    return record_desired_state(desired.with_member_records({member.name: member_record}), reason)
+
+
+def describe_restart_cause(state: ClusterState) -> str:
+    """Describe the cause of the rolling restart for the user."""
+    if state.pending and needs_snapshot_restart(state.desired, state.observed.cluster.spec):
+        running, older = state.desired.spec.version, state.desired.log_version
+        return (
+            f"The members first restart on {running}, because {state.observed.cluster.spec.version} cannot read logs "
+            f"of {older}."
+        )
+    if state.desired.is_rolling_out and (version := requested_downgrade(state.observed, state.desired)):
+        return f"The cluster is being downgraded from {state.desired.spec.version} to {version}."
+    if state.desired.is_rolling_out and state.pending:
+        return f"The spec changed ({', '.join(state.pending)})."
+    if state.desired.is_rolling_out and is_rendering_outdated(state.desired):
+        return "The operator was upgraded and generates different pods."
+    if state.desired.is_rolling_out:
+        return "A restart was requested."
+    if _is_revoking(state):
+        return "Access was restricted for a client, and only a restart ends the watches that the client already has."
+    if any(_is_reverting(state, member) for member in state.membership.members):
+        return "A change was reverted."
+    if state.rotating_ca is not None:
+        return f"The {state.rotating_ca.side} CA is being rotated."
+    return "A pod does not match its member's configuration file."
+
+
+def _is_revoking(state: ClusterState) -> bool:
+    return state.desired.access is not None and bool(state.desired.access.outdated_pods)
+
+
+def _was_restarted_for_revocation(state: ClusterState, member: MemberState) -> bool:
+    pod = member.active_pod
+    return _is_revoking(state) and (pod is None or not state.desired.may_serve_revoked_watches(pod.uid))
+
+
+def _is_reverting(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member is restarting to return to the applied spec after the user reverted a change.
+
+    Once the member's configuration file is reverted, the only remaining sign of the restart is a pod that was created
+    after the Progressing condition began to report a rolling restart.
+    """
+    desired, member_record = state.desired, state.desired.member_record(member.name)
+    if desired.target_revision != desired.revision:
+        return False
+    if desired.revision_of(member.name) != desired.revision:
+        return True
+    if member_record.is_outdated_pod(member.pod):
+        return True
+    since = _restart_reported_since(state)
+    if since is None or not member_record.outdated_pod or _has_recovered(member):
+        return False
+    return member.pod is None or member.pod.created_at >= since
+
+
+def _has_recovered(member: MemberState) -> bool:
+    return member.healthy and member.is_pod_ready
+
+
+def _restart_reported_since(state: ClusterState) -> datetime | None:
+    """Return the last transition time of Progressing if it reports a rolling restart, otherwise `None`."""
+    condition = find_condition(state.observed.cluster.status.conditions, "Progressing")
+    return condition.last_transition_time if condition and condition.reason == Reason.RESTARTING_MEMBERS else None
+
+
+def describe_rolling_restart(state: ClusterState) -> str | None:
+    """Describe the progress of the rolling restart, or return `None` if there is none."""
+    desired, members = state.desired, state.membership.members
+    pending_members = members_to_restart(state)
+    unready_members = [member for member in members if member not in pending_members and is_restarting(state, member)]
+    if not desired.bootstrapped or not (pending_members or unready_members or desired.log_index):
+        return None
+    message = _restart_summary(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
+    if not pending_members and not unready_members:
+        return f"{message} Waiting until each member has saved a Raft snapshot, which the upgrade requires."
+    if unready_members:
+        return sentences(
+            message, f"Waiting for {unready_members[0].name} to become ready.", unready_members[0].unhealthy_message
+        )
+    member = next_to_restart(state)
+    if member is None:
+        return message
+    if reason := restart_blocker(state, member):
+        return f"{message} Member {member.name} cannot restart yet. {reason}"
+    return f"{message} Member {member.name} is restarting."
+
+
+def _restart_summary(state: ClusterState, done: str) -> str:
+    desired, rotating_ca = state.desired, state.rotating_ca
+    if rotating_ca is None or desired.is_rolling_out or _is_revoking(state):
+        return f"Restarting members ({done} done). {describe_restart_cause(state)}"
+    purpose = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "stop trusting the old CA"
+    return f"Rotating the {rotating_ca.side} CA. {done} members have restarted to {purpose}."
+
+
+def is_restarting(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member was restarted for a change in progress, and has not recovered yet."""
+    keeps_spec = _is_reverting(state, member) or _was_restarted_for_revocation(state, member)
+    return not _has_recovered(member) and (keeps_spec or is_unready_after_update(state, member))
+
+
+def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member has not recovered since it got a new spec or CA bundle. The update may be at fault."""
+    desired = state.desired
+    has_new_spec = desired.is_rolling_out and desired.revision_of(member.name) == desired.target_revision
+    return not _has_recovered(member) and (has_new_spec or _was_restarted_for_rotation(state, member))
+
+
+def _was_restarted_for_rotation(state: ClusterState, member: MemberState) -> bool:
+    """Whether the status reports a rolling restart during a CA rotation, and the restart has reached this member."""
+    if state.rotating_ca is None or state.rotating_ca.phase is Phase.REISSUE:
+        return False
+    if _restart_reported_since(state) is None:
+        return False
+    return member.pod is None or member.pod.is_terminating or not sides_to_restart_for(state.desired, member.pod)
+
+
+def pad_raft_log(state: ClusterState) -> Plan | None:
+    """Append no-op entries if clients write too little to trigger the Raft snapshots that an upgrade needs.
+
+    See `state.desired.upgrade`.
+    """
+    leader, index = state.membership.leader, state.desired.log_index
+    report = leader.report if leader else None
+    if leader is None or report is None or not state.membership.confirmed or report.raft_applied_index >= index:
+        return None
+    if state.observed.membership_refusal:
+        return None
+    entries = index - report.raft_applied_index
+    reason = (
+        "The upgrade needs a recent Raft snapshot on each member, so that the new etcd version does not replay old "
+        f"log entries. A member takes one after every {UPGRADE_SNAPSHOT_ENTRIES} entries."
+    )
+    return Plan.of(FillLog(member=leader.name, entries=entries, via_member=leader.name, reason=reason))
+
+
+def wait_for_restart(state: ClusterState) -> Plan | None:
+    return Plan.wait_if(describe_rolling_restart(state))

@@ -1,0 +1,360 @@
+"""Rotates a CA while members and clients keep running.
+
+etcd loads its trusted CAs only at startup, but loads its certificate at every handshake. A rotation therefore has three
+phases (see `state.ca`):
+
+1. TRUST: A rolling restart makes the members trust the new CA as well as the old one.
+2. REISSUE: The new CA issues all certificates again.
+3. DROP: A second rolling restart makes the members stop trusting the old CA.
+
+This module begins each phase with one write to the CA's Secret. Other rules then update the CA bundles, issue
+certificates and restart members. TRUST ends when TLS handshakes show that all members accept the new CA, and REISSUE
+ends when all members present a certificate from the new CA. The operator cannot test clients in this way, so they get a
+grace period. The API servers of ApiServerBindings report their progress, so the rotation waits for them unless the user
+forces it to continue.
+
+Peer and client traffic have separate CAs. `side` says which of the two is meant.
+"""
+
+from datetime import datetime, timedelta
+
+from etcd_operator.api.cluster.status import ClientCARotation
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Plan
+from etcd_operator.controllers.cluster.operations.membership.changes import describe_membership_change
+from etcd_operator.controllers.cluster.operations.rollout.restart import members_to_restart
+from etcd_operator.controllers.cluster.operations.tls import issuance
+from etcd_operator.controllers.cluster.operations.tls.issuer import offered_ca, requested_issuer
+from etcd_operator.controllers.cluster.resources.secrets import (
+    Side,
+    ca_secret_name,
+    member_leaf,
+    rotate_annotation,
+    secret,
+    tls_sides,
+)
+from etcd_operator.controllers.cluster.state.access_control import allowed_identities
+from etcd_operator.controllers.cluster.state.ca import IssuerCA, Phase, StoredCA
+from etcd_operator.controllers.cluster.state.clients import clients_by_name
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
+from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
+from etcd_operator.controllers.cluster.state.trust import bundle_certificates, signing_ca
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.timestamps import timestamp_or
+from etcd_operator.core.kube.views import Secret, annotations_of
+from etcd_operator.core.pki.inspection import PKIError, ca_bundle_digest, inspect, signed_by
+from etcd_operator.core.problem import list_names, sentences
+
+#: The order of rotation when both CAs are due.
+ROTATION_ORDER: tuple[Side, ...] = ("client", "peer")
+#: How many ApiServerBindings the status names. Tenants can create any number, and the size of a status is limited.
+MAX_REPORTED_BINDINGS = 10
+PHASE_COMPLETE_MESSAGES = {
+    Phase.TRUST: "All members trust the new CA, which now issues the certificates.",
+    Phase.REISSUE: "No member presents a certificate from the old CA, so it is being removed.",
+    Phase.DROP: "No member trusts the old CA. The rotation is complete.",
+}
+
+
+def rotate_cas(state: ClusterState) -> Plan | None:
+    """Advance the active CA rotation to its next phase, or start a rotation that is due."""
+    observed, desired = state.observed, state.desired
+    if not desired.bootstrapped:
+        return None
+    rotating_ca = state.rotating_ca
+    if rotating_ca is None:
+        return _begin(state, ROTATION_ORDER)
+    # A rotation to a cert-manager issuer's CA cannot finish if the issuer has since switched to a different CA, or if
+    # the user has removed the issuer from the spec. Start a new rotation in that case.
+    if isinstance(rotating_ca.newest, IssuerCA) and ca_rotation_reason(state, rotating_ca.side):
+        return _begin(state, (rotating_ca.side,))
+    if next_phase_blocker(state, rotating_ca):
+        return None
+    name = ca_secret_name(desired, rotating_ca.side)
+    secret_annotations = annotations_of(observed.objects.secrets.get(name))
+    rotation = {
+        key: secret_annotations[key]
+        for key in (rotate_annotation(rotating_ca.side), n.PROVIDED_BY)
+        if key in secret_annotations
+    }
+    issued_at = observed.at.isoformat(timespec="seconds")
+    manifest = secret(desired, name, rotating_ca.advance_rotation().data, issued_at=issued_at, rotation=rotation)
+    reason = f"Rotating the {rotating_ca.side} CA. {PHASE_COMPLETE_MESSAGES[rotating_ca.phase]}"
+    return Plan.of(Apply(manifest=manifest, absent=False, reason=reason))
+
+
+def _begin(state: ClusterState, sides: tuple[Side, ...]) -> Plan | None:
+    if rotation_blocker(state):
+        return None
+    for side in sides:
+        current = signing_ca(state.observed, state.desired, side)
+        reason = ca_rotation_reason(state, side)
+        if current is None or not reason:
+            continue
+        if user_ca := load_provided_ca(state.observed, side):
+            return Plan.of(issuance.store_provided_ca(state.observed, state.desired, current.start_rotation(user_ca)))
+        if offered := offered_ca(state.observed, state.desired, side):
+            return Plan.of(issuance.store_issuer_ca(state.observed, state.desired, current.start_rotation(offered)))
+        step = IssueCA(
+            desired=state.desired,
+            side=side,
+            current_ca=current,
+            rotation=issuance.requested_rotation(state.observed, side)
+            or issuance.last_started_rotation(state.observed, state.desired, side),
+            reason=f"Rotating the {side} CA. {reason} All members will restart to trust the new CA.",
+        )
+        return Plan.of(step)
+    return None
+
+
+def ca_rotation_reason(state: ClusterState, side: Side) -> str | None:
+    """Return why the side's CA must be rotated, or `None` if no rotation is due."""
+    current = signing_ca(state.observed, state.desired, side)
+    if current is None or side not in tls_sides(state.desired) or not state.desired.bootstrapped:
+        return None
+    live = state.observed.objects.secrets.get(ca_secret_name(state.desired, side))
+    if issuer := requested_issuer(state.observed, side):
+        offered = offered_ca(state.observed, state.desired, side)
+        is_different = offered is not None and offered.cert_pem != current.newest.cert_pem
+        return f"{issuer.description} signs with a different CA." if is_different else None
+    source, user_ca = provided_ca_secret_name(state.observed, side), load_provided_ca(state.observed, side)
+    if isinstance(current.newest, IssuerCA) and (user_ca or not source):
+        return f"The spec no longer refers to {current.newest.issuer.description}."
+    if source:
+        is_different = user_ca is not None and user_ca.cert_pem != current.signer.cert_pem
+        return f"Secret {source} contains a different CA." if is_different else None
+    if former := annotations_of(live).get(n.PROVIDED_BY):
+        return f"The spec no longer refers to Secret {former}."
+    if issuance.pending_rotation(state.observed, state.desired, side):
+        return "A rotation was requested."
+    info, renew_before = inspect(current.signer.cert_pem), state.desired.spec.tls.ca_renew_before
+    renewal_time = info.renewal_time(timedelta(seconds=renew_before.total_seconds()))
+    return f"The CA expires at {info.not_after:%Y-%m-%d %H:%M} UTC." if state.observed.at >= renewal_time else None
+
+
+def rotation_blocker(state: ClusterState) -> str | None:
+    """Return why the cluster is not stable enough for a rotation to proceed, or `None` if it is."""
+    if message := describe_membership_change(state):
+        return message
+    if pending_members := members_to_restart(state):
+        return f"Member {pending_members[0].name} must restart first."
+    if state.desired.is_rolling_out:
+        return "The members must first restart for a spec change."
+    if not state.membership.confirmed:
+        return "The operator cannot reach a quorum."
+    if state.membership.fences:
+        return FENCED_MESSAGE
+    for member in state.membership.members:
+        if not member.healthy:
+            return member.unhealthy_message
+        if not member.is_pod_ready:
+            return f"Member {member.name} is not ready yet."
+    return None
+
+
+def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
+    """Return what the next phase is waiting for, or `None` if it may begin."""
+    if message := _member_blocker(state, rotating_ca):
+        return message
+    if rotating_ca.phase is Phase.DROP:
+        return None
+    if _waits_for_bindings(state):
+        return _describe_outdated_bindings(state, rotating_ca)
+    deadline = _client_deadline(state, rotating_ca.side)
+    if deadline and state.observed.at < deadline:
+        name = state.desired.names.client_access
+        return (
+            f"Clients have until {deadline:%H:%M:%S} UTC to reload Secret {name} (spec.tls.client.rotationGracePeriod)."
+        )
+    return None
+
+
+def _member_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
+    """Return why the members and their Secrets have not reached the current phase, or `None` if they have."""
+    if message := rotation_blocker(state):
+        return message
+    has_issuer = isinstance(rotating_ca.signer, IssuerCA)
+    if (has_issuer or rotating_ca.phase is not Phase.DROP) and not _is_issued(state, rotating_ca):
+        return "The Secrets are being updated."
+    if rotating_ca.phase is Phase.DROP:
+        return None
+    members = state.membership.members
+    updated_members = [member for member in members if _has_reached_phase(state, rotating_ca, member)]
+    if len(updated_members) == len(members):
+        return None
+    action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "present a certificate from the new CA"
+    pending_names = ", ".join(member.name for member in members if member not in updated_members)
+    return f"{len(updated_members)} of {len(members)} members {action}. Waiting for {pending_names}."
+
+
+def client_rotation_status(state: ClusterState) -> ClientCARotation | None:
+    """Return the status of a client CA rotation in the TRUST or REISSUE phase, otherwise `None`.
+
+    Only these phases wait for ApiServerBindings.
+    """
+    ca = state.rotating_ca
+    if ca is None or ca.side != "client" or ca.phase is Phase.DROP:
+        return None
+    # The CA bundle is the same in both phases and differs in the next rotation. Its digest therefore identifies this
+    # rotation, and the annotation that forces this rotation cannot force a later one.
+    rotation_id = ca_bundle_digest(ca.trust_bundle)
+    return ClientCARotation(
+        id=rotation_id,
+        outdated_bindings=state.observed.outdated_bindings[:MAX_REPORTED_BINDINGS],
+        forced=state.observed.cluster.metadata.annotations.get(n.FORCE_CA_ROTATION) == rotation_id,
+    )
+
+
+def describe_stalled_rotation(state: ClusterState) -> str | None:
+    """Report the bindings that have not loaded the client Secret within `spec.tls.client.bindingTimeout`."""
+    observed, ca, rotation = state.observed, state.rotating_ca, client_rotation_status(state)
+    if ca is None or rotation is None or not _waits_for_bindings(state) or _member_blocker(state, ca):
+        return None
+    ca_secret = observed.objects.secrets.get(state.desired.names.client_ca)
+    phase_started_at = timestamp_or(annotations_of(ca_secret).get(n.ISSUED_AT), observed.at)
+    timeout = state.desired.spec.tls.client.binding_timeout
+    if observed.at < phase_started_at + timedelta(seconds=timeout.total_seconds()):
+        return None
+    return sentences(
+        f"The client CA rotation has stalled for more than {timeout}, and the old CA is still trusted.",
+        _describe_outdated_bindings(state, ca),
+        f"Repair the API servers, or set the annotation {n.FORCE_CA_ROTATION}={rotation.id} to continue without them.",
+        "If you set the annotation, those API servers lose access to etcd until they restart.",
+    )
+
+
+def _waits_for_bindings(state: ClusterState) -> bool:
+    rotation = client_rotation_status(state)
+    return rotation is not None and bool(rotation.outdated_bindings) and not rotation.forced
+
+
+def _describe_outdated_bindings(state: ClusterState, rotating_ca: StoredCA) -> str:
+    names = list_names(state.observed.outdated_bindings, limit=MAX_REPORTED_BINDINGS)
+    action = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "load a certificate from the new CA"
+    message = f"Waiting for the API servers of ApiServerBinding {names} to {action}."
+    if "/*" in names:
+        message += " A * stands for all bindings of a namespace, which together are too large to read."
+    return message
+
+
+def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:
+    """Whether all certificate Secrets of the side have this phase's CA bundle and a certificate from its signing CA.
+
+    The TRUST phase is less strict if the old CA belongs to a cert-manager issuer, which may no longer be able to sign
+    with that CA. Secrets without a valid certificate are then skipped. They get a certificate in the REISSUE phase.
+    """
+    if rotating_ca.phase is Phase.TRUST and isinstance(rotating_ca.signer, IssuerCA):
+        bundle = rotating_ca.trust_bundle
+        contents = [live.data for live in _leaf_secrets(state, rotating_ca.side) if live]
+        usable = [data for data in contents if _is_signed_by(data.get("tls.crt", b""), bundle)]
+        return all(data.get("ca.crt") == bundle for data in usable)
+    for live in _leaf_secrets(state, rotating_ca.side):
+        data = live.data if live else {}
+        if data.get("ca.crt") != rotating_ca.trust_bundle or not _is_signed_by(
+            data.get("tls.crt", b""), rotating_ca.signer.cert_pem
+        ):
+            return False
+    return True
+
+
+def _leaf_secrets(state: ClusterState, side: Side) -> list[Secret | None]:
+    names, secrets = state.desired.names, state.observed.objects.secrets
+    secret_names = [names.peer_certificate] if side == "peer" else [names.server_certificate, names.client_access]
+    clients = []
+    if side == "client":
+        clients += [names.client_secret(client) for client in clients_by_name(state)]
+        clients += [identity.secret_name(names) for identity in allowed_identities(state)]
+    return [*(secrets.get(name) for name in secret_names), *(secrets[name] for name in clients if name in secrets)]
+
+
+def _has_reached_phase(state: ClusterState, rotating_ca: StoredCA, member: MemberState) -> bool:
+    """Whether the member accepts a certificate from the newest CA, and presents one that is valid for this phase."""
+    handshake = state.observed.handshakes.get((rotating_ca.side, member.name))
+    if handshake is None or not handshake.accepted:
+        return False
+    ca_bundle = rotating_ca.trust_bundle if rotating_ca.phase is Phase.TRUST else rotating_ca.signer.cert_pem
+    # A handshake reports only the leaf, so the intermediate CAs come from the member's Secret.
+    stored = state.observed.objects.secret_data(member_leaf(state.desired, rotating_ca.side).secret)
+    intermediates = bundle_certificates(stored.get("tls.crt", b""))[1:]
+    return _is_signed_by(handshake.certificate + b"".join(intermediates), ca_bundle)
+
+
+def _is_signed_by(certificate: bytes, ca_bundle: bytes) -> bool:
+    try:
+        return signed_by(certificate, ca_bundle)
+    except PKIError:
+        return False
+
+
+def _client_deadline(state: ClusterState, side: Side) -> datetime | None:
+    """Return when the clients' grace period ends, or `None` if no client uses this CA."""
+    if side == "peer":
+        return None
+    # A missing or invalid issue time counts as now until another rule repairs it, so no grace period is cut short.
+    secrets = filter(None, _leaf_secrets(state, side)[1:])
+    issue_times = [timestamp_or(annotations_of(live).get(n.ISSUED_AT), state.observed.at) for live in secrets]
+    grace = state.desired.spec.tls.client.rotation_grace_period
+    return max(issue_times) + timedelta(seconds=grace.total_seconds()) if issue_times else None
+
+
+def describe_ca_rotation(state: ClusterState) -> str | None:
+    """Describe the progress of a rotation or what delays its start. Returns `None` if none is active or due."""
+    if not state.desired.bootstrapped:
+        return None
+    if rotating_ca := state.rotating_ca:
+        activity = {
+            Phase.TRUST: "The new CA is being added to the CA bundle.",
+            Phase.REISSUE: "Certificates are being reissued by the new CA.",
+            Phase.DROP: "The old CA is being removed from the CA bundle.",
+        }[rotating_ca.phase]
+        detail = next_phase_blocker(state, rotating_ca)
+        return sentences(f"Rotating the {rotating_ca.side} CA.", activity, detail)
+    for side in ROTATION_ORDER:
+        if reason := ca_rotation_reason(state, side):
+            return sentences(f"A rotation of the {side} CA is pending.", reason, rotation_blocker(state))
+    return None
+
+
+def wait_for_rotation(state: ClusterState) -> Plan | None:
+    return Plan.wait_if(describe_ca_rotation(state))
+
+
+def certificate_expiry_warning(state: ClusterState) -> str | None:
+    """Return a warning about a CA or certificate whose renewal is overdue, or `None` if there is none.
+
+    A renewal is overdue when less than half of the renewal window remains.
+    """
+    observed, desired = state.observed, state.desired
+    if not desired.bootstrapped:
+        return None
+    tls = desired.spec.tls
+    warnings = []
+    for side in tls_sides(desired):
+        if ca := signing_ca(observed, desired, side):
+            subject = f"The {side} CA"
+            window = tls.ca_renew_before.total_seconds()
+            warnings.append(_describe_overdue_renewal(ca.signer.cert_pem, observed.at, window, subject))
+        for live in filter(None, _leaf_secrets(state, side)):
+            subject = f"The certificate in Secret {live.name}"
+            window = tls.renew_before.total_seconds()
+            warnings.append(_describe_overdue_renewal(live.data.get("tls.crt", b""), observed.at, window, subject))
+    warning = next(filter(None, warnings), "")
+    if not warning:
+        return None
+    detail = describe_ca_rotation(state)
+    return sentences(warning, "TLS connections fail after that time.", detail)
+
+
+def _describe_overdue_renewal(
+    certificate: bytes, now: datetime, renew_before_seconds: float, subject: str
+) -> str | None:
+    try:
+        info = inspect(certificate)
+    except PKIError:
+        return None
+    renewal_window = info.not_after - info.renewal_time(timedelta(seconds=renew_before_seconds))
+    if now < info.not_after - renewal_window / 2:
+        return None
+    verb = "expired" if now >= info.not_after else "expires"
+    return f"{subject} {verb} at {info.not_after:%Y-%m-%d %H:%M} UTC."

@@ -1,0 +1,1 @@
+"""Maintains the objects that the members need, and their metadata."""

@@ -1,1 +1,0 @@
-"""Builds the pods for restores, quorum recovery and cleanup."""

@@ -1,0 +1,448 @@
+"""Tests for issuing, copying and deleting the Secrets of `spec.clients`."""
+
+import asyncio
+import copy
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any, cast
+
+import pytest
+
+from etcd_operator.api.cluster.access import ClientAccess
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, Unavailable
+from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
+from etcd_operator.controllers.cluster.operations.common.steps import (
+    Apply,
+    CopySecret,
+    Delete,
+    DeleteCopy,
+    IssueLeaf,
+    Outcome,
+    SetFinalizers,
+    Step,
+)
+from etcd_operator.controllers.cluster.operations.order import RULES
+from etcd_operator.controllers.cluster.resources.secrets import client_copy, named_client_leaf
+from etcd_operator.controllers.cluster.state.observation import (
+    DeliveryRejection,
+    NamespacedName,
+    Observation,
+    ObservedClientSecrets,
+)
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import KubeObject, Secret
+from etcd_operator.core.pki.inspection import inspect
+from support.builders import (
+    NAMES,
+    NOW,
+    UID,
+    edited,
+    leaf_secret,
+    live,
+    make_ca,
+    make_desired,
+    make_state,
+    observation,
+    with_object,
+    with_spec,
+    without,
+)
+from support.manifests import secret_data
+from support.plans import only_step, plan_for
+from support.status import progressing_condition
+
+DESIRED = make_desired()
+WEB: dict[str, Any] = {"name": "web"}
+SHOP: dict[str, Any] = {"name": "web", "namespaces": ["shop"]}
+COPY_KEY: NamespacedName = ("shop", "ns.a-client-web")
+
+
+def namespace(accepts: str = "ns", **metadata: Any) -> Manifest:
+    return {"kind": "Namespace", "metadata": {"name": "shop", "labels": {n.ACCEPTS_CLIENTS: accepts}, **metadata}}
+
+
+def source(client: str = "web", *, days: int = 1) -> Manifest:
+    """Build a client's Secret in the cluster's namespace."""
+    return leaf_secret(DESIRED, named_client_leaf(DESIRED, ClientAccess(name=client)), days=days)
+
+
+def with_clients(*clients: dict[str, Any], has_finalizer: bool = False, **cross_namespace: Any) -> Observation:
+    """Build a cluster whose clients have their local Secrets. Extra arguments describe the other namespaces."""
+    observed = with_spec(observation(), clients=list(clients))
+    for item in clients:
+        observed = with_object(observed, "secrets", source(item["name"]))
+    finalizers = (n.CLIENT_COPIES_FINALIZER,) if has_finalizer else ()
+    metadata = observed.cluster.metadata.model_copy(update={"finalizers": finalizers, "resource_version": "7"})
+    cluster = observed.cluster.model_copy(update={"metadata": metadata})
+    return replace(
+        observed,
+        cluster=cluster,
+        client_secrets=ObservedClientSecrets(**{"namespaces": {"shop": KubeObject(namespace())}, **cross_namespace}),
+    )
+
+
+def current_copy(**metadata: Any) -> Manifest:
+    """Build an up-to-date copy of the client's Secret."""
+    return live(client_copy(DESIRED, "web", "shop", secret_data(source())), **metadata)
+
+
+def unowned_copy(annotations: dict[str, str] | None = None) -> Manifest:
+    return current_copy(annotations=annotations or {})
+
+
+def progressing_text(observed: Observation) -> str:
+    condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
+    return f"{condition.reason}: {condition.message}"
+
+
+# --- in the cluster's own namespace -----------------------------------------------------------------------------------
+
+
+def test_client_gets_named_client_only_certificate() -> None:
+    observed = without(with_clients(WEB), "secrets", "a-client-web")
+    step = only_step(observed)
+    assert isinstance(step, IssueLeaf)
+    kube = Recorder()
+    run_steps(kube, step)
+    (manifest,) = kube.applied
+    assert (manifest["metadata"]["name"], manifest["metadata"]["namespace"]) == ("a-client-web", "ns")
+    assert manifest["metadata"]["ownerReferences"][0]["uid"] == UID
+    data = secret_data(manifest)
+    info = inspect(data["tls.crt"])
+    assert (info.common_name, info.client, info.server) == ("web", True, False)
+    assert data["ca.crt"] == make_ca("client").cert_pem
+    assert data["endpoints"] == b"https://a.ns.svc:2379"
+    assert data["http-endpoints"] == b"https://a.ns.svc:2382"
+
+
+def reissued(observed: Observation) -> Observation:
+    """Return the cluster with the one certificate that its plan must request."""
+    step = only_step(observed)
+    assert isinstance(step, IssueLeaf)
+    return with_object(observed, "secrets", leaf_secret(DESIRED, step.request))
+
+
+def test_certificate_is_reissued_once_when_omit_common_name_changes() -> None:
+    omitted = reissued(with_clients({**WEB, "omitCommonName": True}))
+    assert inspect(omitted.objects.secret_data("a-client-web")["tls.crt"]).common_name == ""
+    assert plan_for(omitted).rule == "steady_state"
+
+    named = reissued(with_spec(omitted, clients=[WEB]))
+    assert inspect(named.objects.secret_data("a-client-web")["tls.crt"]).common_name == "web"
+    assert plan_for(named).rule == "steady_state"
+
+
+def test_copy_has_every_key_of_the_client_secret() -> None:
+    step = only_step(with_clients(SHOP, has_finalizer=True))
+    assert isinstance(step, CopySecret)
+    assert step.manifest["data"] == source()["data"]
+
+
+def test_no_client_secret_before_bootstrap() -> None:
+    observed = with_spec(observation(recorded=False), clients=[WEB])
+    assert not any("client-web" in str(step) for step in plan_for(observed).steps)
+
+
+def test_up_to_date_secrets_need_no_steps() -> None:
+    assert plan_for(with_clients(WEB)).rule == "steady_state"
+    assert (
+        plan_for(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(current_copy())})).rule
+        == "steady_state"
+    )
+
+
+def test_expiring_client_certificate_is_renewed() -> None:
+    observed = with_object(with_clients(WEB), "secrets", source(days=61))
+    step = only_step(observed)
+    assert isinstance(step, IssueLeaf)
+    assert "a-client-web expires at" in step.reason
+
+
+def test_removed_owner_reference_is_restored() -> None:
+    observed = edited(
+        with_clients(WEB), "secrets", "a-client-web", lambda item: item["metadata"].pop("ownerReferences")
+    )
+    step = only_step(observed)
+    assert isinstance(step, Apply)
+    assert secret_data(step.manifest) == secret_data(source())
+
+
+def test_secret_of_removed_client_is_deleted_only_if_owned() -> None:
+    observed = with_object(with_clients(WEB), "secrets", source("worker"))
+    step = only_step(observed)
+    assert isinstance(step, Delete)
+    assert (step.kind, step.name) == ("Secret", "a-client-worker")
+    unowned = edited(observed, "secrets", "a-client-worker", lambda item: item["metadata"].pop("ownerReferences"))
+    assert plan_for(unowned).rule == "steady_state"
+
+
+def test_unowned_secret_is_reported_without_blocking_other_clients() -> None:
+    observed = without(with_clients(WEB, {"name": "worker"}), "secrets", "a-client-web", "a-client-worker")
+    observed = replace(observed, client_secrets=ObservedClientSecrets(name_conflicts=frozenset({"a-client-web"})))
+    step = only_step(observed)
+    assert isinstance(step, IssueLeaf)
+    assert step.request.secret == "a-client-worker"
+    observed = with_object(observed, "secrets", source("worker"))
+    assert plan_for(observed).rule == "steady_state"
+    assert progressing_text(observed).startswith(
+        "ClientSecretSyncFailed: Secret a-client-web exists and does not belong to this EtcdCluster"
+    )
+
+
+def test_client_rules_run_after_etcd_rules() -> None:
+    names = [rule.__name__ for rule in RULES]
+    acting = [name for name in names if not name.startswith("wait_for")]
+    of_clients = ["sync_client_secrets", "add_copies_finalizer", "sync_secret_copies", "remove_copies_finalizer"]
+    assert [name for name in acting[acting.index("confirm_restore") :] if name in of_clients] == of_clients
+    assert acting[-1] == "resolve_nospace_alarm", "it repeats while the database is full"
+
+
+# --- in other namespaces ----------------------------------------------------------------------------------------------
+
+
+def test_finalizer_is_added_before_first_copy() -> None:
+    step = only_step(with_clients(SHOP))
+    assert isinstance(step, SetFinalizers)
+    assert (step.finalizers, step.resource_version) == ((n.CLIENT_COPIES_FINALIZER,), "7")
+
+
+def test_copy_has_no_cluster_label_or_owner() -> None:
+    step = only_step(with_clients(SHOP, has_finalizer=True))
+    assert isinstance(step, CopySecret)
+    assert step.manifest["type"] == "kubernetes.io/tls"
+    assert (step.target, step.uid) == (COPY_KEY, "")
+    assert secret_data(step.manifest) == secret_data(source())
+    metadata = step.manifest["metadata"]
+    assert n.CLUSTER_LABEL not in metadata["labels"]
+    assert "ownerReferences" not in metadata
+
+
+def test_outdated_copy_is_updated() -> None:
+    old = current_copy()
+    old["data"] = {**old["data"], "ca.crt": ""}
+    step = only_step(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(old)}))
+    assert isinstance(step, CopySecret)
+    assert step.uid == old["metadata"]["uid"]
+
+
+@pytest.mark.parametrize(
+    ("label", "agrees"), [("ns", True), ("other_ns", True), ("ns_other", True), ("", False), ("nsx", False)]
+)
+def test_opt_in_label_must_list_cluster_namespace(label: str, agrees: bool) -> None:
+    assert bool(plan_for(with_clients(SHOP, namespaces={"shop": KubeObject(namespace(label))})).steps) is agrees
+
+
+@pytest.mark.parametrize(
+    ("elsewhere", "expected_text"),
+    [
+        ({"namespaces": {"shop": None}}, f"To allow them, run 'kubectl label namespace shop {n.ACCEPTS_CLIENTS}=ns'"),
+        ({"namespaces": {"shop": KubeObject(namespace(deletionTimestamp="now"))}}, "Namespace shop is being deleted"),
+        ({"read_errors": {"shop": "Denied."}}, "cannot access namespace shop. Denied."),
+    ],
+)
+def test_blocked_copy_is_reported_with_remediation(elsewhere: dict[str, Any], expected_text: str) -> None:
+    observed = with_clients(SHOP, **elsewhere)
+    assert plan_for(observed).rule == "steady_state"
+    assert progressing_text(observed).startswith("ClientSecretSyncFailed: ")
+    assert expected_text in progressing_text(observed)
+
+
+@pytest.mark.parametrize("live", [namespace(""), namespace("other"), namespace("other", deletionTimestamp="now")])
+def test_namespace_without_opt_in_looks_like_missing_namespace(live: Manifest) -> None:
+    missing = with_clients(SHOP, namespaces={"shop": None})
+    assert progressing_text(with_clients(SHOP, namespaces={"shop": KubeObject(live)})) == progressing_text(missing)
+
+
+def test_own_namespace_needs_no_label_or_copy() -> None:
+    observed = with_clients({"name": "web", "namespaces": ["ns"]}, namespaces={})
+    assert plan_for(observed).rule == "steady_state"
+    assert progressing_text(observed).startswith("Reconciled")
+
+
+@pytest.mark.parametrize("client", [WEB, {"name": "worker", "namespaces": ["shop"]}])
+def test_copy_is_deleted_when_no_longer_requested(client: dict[str, Any]) -> None:
+    observed = with_clients(client, has_finalizer=True, copies={COPY_KEY: Secret(current_copy())})
+    (step,) = (entry for entry in plan_for(observed).steps if isinstance(entry, DeleteCopy))
+    assert (step.target, step.uid) == (COPY_KEY, current_copy()["metadata"]["uid"])
+
+
+def test_copy_is_deleted_when_namespace_opts_out() -> None:
+    observed = with_clients(
+        SHOP,
+        has_finalizer=True,
+        copies={COPY_KEY: Secret(current_copy())},
+        namespaces={"shop": KubeObject(namespace(""))},
+    )
+    step = only_step(observed)
+    assert isinstance(step, DeleteCopy)
+    assert "no longer allows the copy" in step.reason
+
+
+@pytest.mark.parametrize(
+    "elsewhere",
+    [
+        {"read_errors": {"shop": "no right to"}},
+        {"namespaces": {"shop": KubeObject(namespace(deletionTimestamp="now"))}},
+    ],
+)
+def test_copy_is_kept_in_unreadable_or_terminating_namespace(elsewhere: dict[str, Any]) -> None:
+    assert (
+        plan_for(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(current_copy())}, **elsewhere)).rule
+        == "steady_state"
+    )
+
+
+@pytest.mark.parametrize("annotations", [None, {n.CLIENT_UID: "uid-of-another"}])
+def test_unowned_copy_is_not_overwritten_or_deleted(annotations: dict[str, str] | None) -> None:
+    unowned = unowned_copy(annotations)
+    observed = with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(unowned)})
+    assert plan_for(observed).rule == "steady_state"
+    assert (
+        "Secret ns.a-client-web in namespace shop exists and does not belong to this EtcdCluster"
+        in progressing_text(observed)
+    )
+    step = only_step(with_clients(WEB, has_finalizer=True, copies={COPY_KEY: Secret(unowned)}))
+    assert isinstance(step, SetFinalizers)  # An unowned Secret does not keep the finalizer.
+
+
+def test_finalizer_is_removed_after_last_copy() -> None:
+    step = only_step(with_clients(WEB, has_finalizer=True))
+    assert isinstance(step, SetFinalizers)
+    assert step.finalizers == ()
+    terminating = current_copy(deletionTimestamp="now", annotations={n.CLIENT_UID: UID})
+    assert (
+        plan_for(with_clients(WEB, has_finalizer=True, copies={COPY_KEY: Secret(terminating)})).rule == "steady_state"
+    )
+
+
+def test_finalizer_is_kept_while_copies_cannot_be_listed() -> None:
+    observed = with_clients(WEB, has_finalizer=True, list_error="no right to list")
+    assert plan_for(observed).rule == "steady_state"
+    assert "Secrets in other namespaces cannot be listed" in progressing_text(observed)
+
+
+def test_rejected_copy_is_reported_and_retried() -> None:
+    refusal = DeliveryRejection(message="exceeded quota", retry_at=NOW + timedelta(seconds=1))
+    observed = with_clients(SHOP, has_finalizer=True, refusals={COPY_KEY: refusal})
+    assert plan_for(observed).rule == "steady_state"
+    assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in progressing_text(observed)
+    assert isinstance(only_step(replace(observed, at=NOW + timedelta(seconds=1))), CopySecret)
+
+
+def test_clients_without_tls_are_reported() -> None:
+    observed = with_spec(observation(tls={"client": {"mode": "Disabled"}}), clients=[WEB])
+    assert plan_for(observed).rule == "steady_state"
+    assert "client TLS is disabled" in progressing_text(observed)
+
+
+def test_operator_secret_names_are_not_client_secrets() -> None:
+    assert NAMES.client_secret("ca") == NAMES.client_ca
+    assert NAMES.client_of_secret(NAMES.client_ca) is None
+    assert NAMES.client_of_secret(NAMES.client_access) is None
+    assert NAMES.client_of_secret("a-client-web") == "web"
+
+
+# --- execution --------------------------------------------------------------------------------------------------------
+
+
+class Recorder:
+    """A fake API server that records writes, or raises `error`."""
+
+    def __init__(self, error: KubeError | None = None) -> None:
+        self.error = error
+        self.applied: list[Manifest] = []
+        self.created: list[Manifest] = []
+        self.deleted: list[tuple[str, str | None, str, str | None]] = []
+        self.patched: list[Manifest] = []
+
+    async def get(self, *_: object) -> None:
+        return None
+
+    async def apply(self, manifest: Manifest) -> Manifest:
+        return self._take(self.applied, manifest)
+
+    async def create(self, manifest: Manifest) -> Manifest:
+        return self._take(self.created, manifest)
+
+    async def patch(self, resource: object, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
+        return self._take(self.patched, patch)
+
+    async def delete(self, resource: Any, namespace: str, name: str, *, uid: str | None = None) -> bool:
+        if self.error:
+            raise self.error
+        self.deleted.append((resource.kind, namespace, name, uid))
+        return True
+
+    def _take(self, into: list[Manifest], manifest: Manifest) -> Manifest:
+        if self.error:
+            raise self.error
+        into.append(copy.deepcopy(manifest))
+        return manifest
+
+
+def run_steps(kube: Recorder, *steps: Step, refusals: dict[NamespacedName, DeliveryRejection] | None = None) -> None:
+    raw = {"metadata": {"name": "a", "namespace": "ns"}}
+    executor = Executor(
+        cast(Kube, kube), cast(EtcdClient, None), {}, "", delivery_rejections={} if refusals is None else refusals
+    )
+    asyncio.run(execute_steps(executor, raw, steps))
+
+
+def test_copy_is_created_if_absent_and_updated_by_uid() -> None:
+    kube = Recorder()
+    run_steps(kube, only_step(with_clients(SHOP, has_finalizer=True)))
+    assert (len(kube.created), len(kube.applied)) == (1, 0)
+    old = current_copy()
+    old["data"] = {}
+    run_steps(kube, only_step(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(old)})))
+    assert [item["metadata"]["uid"] for item in kube.applied] == [old["metadata"]["uid"]]
+
+
+def test_copy_is_deleted_with_uid_precondition() -> None:
+    kube = Recorder()
+    run_steps(
+        kube,
+        only_step(
+            with_clients(
+                SHOP,
+                has_finalizer=True,
+                copies={COPY_KEY: Secret(current_copy())},
+                namespaces={"shop": KubeObject(namespace(""))},
+            )
+        ),
+    )
+    assert kube.deleted == [("Secret", *COPY_KEY, current_copy()["metadata"]["uid"])]
+
+
+def test_finalizer_patch_has_preconditions() -> None:
+    kube = Recorder()
+    run_steps(kube, only_step(with_clients(SHOP)))
+    (patch,) = kube.patched
+    assert patch["metadata"] == {"uid": UID, "resourceVersion": "7", "finalizers": [n.CLIENT_COPIES_FINALIZER]}
+
+
+@pytest.mark.parametrize(
+    ("error", "message"),
+    [
+        (Forbidden(status=403, reason="Forbidden", message="exceeded quota"), "exceeded quota"),
+        (Unavailable(status=500, reason="InternalError", message="after 3.1 s"), "the API server did not respond"),
+    ],
+)
+def test_rejected_copy_does_not_fail_reconcile(error: KubeError, message: str) -> None:
+    refusals: dict[NamespacedName, DeliveryRejection] = {}
+    step = only_step(with_clients(SHOP, has_finalizer=True))
+    run_steps(Recorder(error), step, refusals=refusals)
+    assert refusals[COPY_KEY].message == message
+    run_steps(Recorder(), step, refusals=refusals)
+    assert refusals == {}
+
+
+def test_concurrently_created_secret_raises_conflict() -> None:
+    with pytest.raises(Conflict):
+        run_steps(
+            Recorder(Conflict(status=409, reason="AlreadyExists", message="x")),
+            only_step(with_clients(SHOP, has_finalizer=True)),
+        )

@@ -1,0 +1,541 @@
+"""Tests for quorum recovery from one member with `spec.recovery.forceFrom`."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+import yaml
+
+from etcd_operator.api.cluster.recovery import RecoverySpec
+from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Outcome, Plan
+from etcd_operator.controllers.cluster.operations.recovery.force_new_cluster import recovery_rejection_reason
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import recovery_source_problem
+from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import recovery_log_pod, recovery_pod
+from etcd_operator.controllers.cluster.resources.config_map import RECOVERY_FILE, config_map
+from etcd_operator.controllers.cluster.resources.records import Recovery
+from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.compare import with_hash
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import Problem, sentences
+from support.builders import (
+    NAMES,
+    NOW,
+    annotated,
+    answer,
+    down,
+    edited,
+    leaderless,
+    live,
+    make_desired,
+    make_state,
+    no_response,
+    observation,
+    pod,
+    terminated,
+    with_answer,
+    with_ca_digests,
+    with_object,
+    with_pod,
+    with_spec,
+    without,
+)
+from support.plans import plan_for
+from support.records import record_fields
+from support.status import ready_condition, status_for
+
+SINCE = "2026-11-21T11:00:00Z"
+DIRECTORY = "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
+GUARD_ERROR = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
+
+
+def with_lost_quorum(*gone: str, named: bool = True, ignored: str | None = None, **recovery: Any) -> Observation:
+    """Build three members, of which `gone` lost pod and volume. If `named`, the status records the quorum loss."""
+    observed = replace(down(observation(), *gone), agent_image="operator:1")
+    observed = without(observed, "claims", *(f"data-{name}" for name in gone))
+    observed = with_status(observed, quorum_lost={"since": SINCE, "ignoredForceFrom": ignored} if named else None)
+    return with_spec(observed, recovery=recovery)
+
+
+def with_status(observed: Observation, **changes: Any) -> Observation:
+    before = observed.cluster.status.model_dump(by_alias=True, exclude_none=True, mode="json")
+    camel = {key.replace("quorum_lost", "quorumLost"): value for key, value in changes.items()}
+    cluster_status = EtcdClusterStatus.model_validate({**before, **camel})
+    return replace(observed, cluster=observed.cluster.model_copy(update={"status": cluster_status}))
+
+
+def with_recovery_spec(observed: Observation, **recovery: Any) -> Observation:
+    spec = observed.cluster.spec.model_copy(update={"recovery": RecoverySpec.model_validate(recovery)})
+    return replace(observed, cluster=observed.cluster.model_copy(update={"spec": spec}))
+
+
+def recovery_step(observed: Observation) -> Any:
+    plan = plan_for(observed)
+    assert plan.rule == "recover_quorum", plan
+    (step,) = plan.steps
+    return step
+
+
+def record_of(manifest: Manifest) -> Mapping[str, Any]:
+    result: Mapping[str, Any] = record_fields(manifest)["recovery"]
+    return result
+
+
+def reported_status(observed: Observation) -> EtcdClusterStatus:
+    state = make_state(observed)
+    return status_for(state)
+
+
+def condition(observed: Observation, type_: str) -> tuple[str, str]:
+    result = next(entry for entry in reported_status(observed).conditions if entry.type == type_)
+    return result.reason, result.message
+
+
+# --- reporting quorum loss --------------------------------------------------------------------------------------------
+
+
+def test_quorum_loss_reports_down_members_and_remediation() -> None:
+    observed = with_lost_quorum("a-0", "a-1", named=False)
+    reason, message = condition(observed, "Available")
+    assert reason == "QuorumLost"
+    assert "Pod a-0 is missing." in message
+    assert "are permanently lost, set spec.recovery.forceFrom: a-2" in message
+    assert "loses writes after revision 50 that did not reach a-2" in message
+    quorum_lost = reported_status(observed).quorum_lost
+    assert quorum_lost is not None
+    assert (quorum_lost.since, quorum_lost.members, quorum_lost.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
+
+
+def test_checking_the_volumes_is_advised_before_a_restore() -> None:
+    observed = without(with_lost_quorum("a-0", "a-1", "a-2"), "claims")
+    message = condition(observed, "Available")[1]
+    assert "No member finds usable data. Check that the original volumes are attached" in message
+    assert "If the data is lost, restore a backup with an EtcdRestore." in message
+    assert "delete" not in message.lower()
+
+
+def test_quorum_loss_is_recorded_until_quorum_returns() -> None:
+    observed = with_lost_quorum("a-0", "a-1")
+    assert (quorum_lost := reported_status(observed).quorum_lost) is not None
+    assert f"{quorum_lost.since:%H:%M}" == "11:00"
+    assert reported_status(with_status(observation(), quorum_lost={"since": SINCE})).quorum_lost is None
+
+
+def test_force_from_is_reported_as_ignored_with_quorum() -> None:
+    reason, message = condition(observation(recovery={"forceFrom": "a-2"}), "Progressing")
+    assert reason == "Reconciled"
+    assert "spec.recovery.forceFrom: a-2 has no effect while there is a quorum" in message
+    lost_again = with_status(
+        observation(recovery={"forceFrom": "a-2"}), quorum_lost={"since": SINCE, "ignoredForceFrom": "a-2"}
+    )
+    assert condition(lost_again, "Progressing")[0] == "Reconciled"
+
+
+def test_recovery_does_not_start_without_request() -> None:
+    plan = plan_for(with_lost_quorum("a-0", "a-1"))
+    assert plan.rule != "recover_quorum"
+    assert not [step for step in plan.steps if isinstance(step, Delete)]
+
+
+def test_recovery_is_not_suggested_when_no_member_responds() -> None:
+    assert "forceFrom" not in condition(with_lost_quorum("a-0", "a-1", "a-2"), "Available")[1]
+
+
+# --- requesting recovery ----------------------------------------------------------------------------------------------
+
+
+def test_request_is_recorded_before_members_stop() -> None:
+    step = recovery_step(with_lost_quorum("a-0", "a-1", forceFrom="a-2"))
+    assert isinstance(step, Apply)
+    assert step.manifest["kind"] == "ConfigMap"
+    fields = {"quorumLostAt": SINCE, "member": "a-2", "phase": "Stopping", "revision": 50}
+    assert record_of(step.manifest).items() >= fields.items()
+    assert "candidates" not in record_of(step.manifest), "no other member remains"
+    assert set(step.manifest["data"]) == {"a-0.yaml", "a-1.yaml", "a-2.yaml"}
+    assert "The recovery loses writes after revision 50 that did not reach a-2" in step.reason
+
+
+def test_force_from_set_before_loss_is_ignored() -> None:
+    observed = with_lost_quorum("a-0", "a-1", named=False, forceFrom="a-2")
+    assert plan_for(observed).rule != "recover_quorum"
+    assert (quorum_lost := reported_status(observed).quorum_lost) is not None
+    assert quorum_lost.ignored_force_from == "a-2"
+    observed = with_lost_quorum("a-0", "a-1", ignored="a-2", forceFrom="a-2")
+    assert plan_for(observed).rule != "recover_quorum"
+    assert condition(observed, "Progressing")[0] == "RecoveryRejected"
+    assert "remove the field and set it again" in condition(observed, "Progressing")[1]
+
+
+def test_force_from_takes_effect_when_set_again() -> None:
+    taken_out = with_lost_quorum("a-0", "a-1", ignored="a-2")
+    assert (quorum_lost := reported_status(taken_out).quorum_lost) is not None
+    assert quorum_lost.ignored_force_from is None
+    assert plan_for(with_lost_quorum("a-0", "a-1", forceFrom="a-2")).rule == "recover_quorum"
+
+
+def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
+    named = {"quorum_lost": {"since": SINCE}}
+    healthy = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2")
+    assert plan_for(healthy).rule != "recover_quorum"
+    assert not recovery_rejection_reason(make_state(healthy))
+    unknown = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2", acceptDataLoss=True)
+    for member in ("a-0", "a-1"):
+        unknown = with_answer(unknown, member, no_response())
+    unknown = with_answer(unknown, "a-2", leaderless(answer(make_desired(), "a-2")))
+    assert plan_for(unknown).rule != "recover_quorum"
+    assert "quorum loss is not confirmed" in (recovery_rejection_reason(make_state(unknown)) or "")
+
+
+@pytest.mark.parametrize(
+    ("asked", "why"),
+    [
+        ("a-5", "no member a-5. Set spec.recovery.forceFrom to one of a-0, a-1, a-2"),
+        ("a-1", "a-1 has no data to recover from. Its PersistentVolumeClaim does not exist"),
+    ],
+)
+def test_unusable_source_is_refused_despite_accept_data_loss(asked: str, why: str) -> None:
+    observed = with_lost_quorum("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
+    assert plan_for(observed).rule != "recover_quorum"
+    assert why in condition(observed, "Progressing")[1]
+
+
+def test_a_member_whose_directory_is_empty_is_refused() -> None:
+    observed = down(observation(), "a-0")
+    observed = with_pod(observed, "a-1", state=terminated(GUARD_ERROR), ready=False)
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_desired(), "a-2")))
+    assert "a-1 has no data to recover from. The etcd process in pod a-1 exited: the data directory is empty" in (
+        recovery_source_problem(make_state(observed), "a-1") or ""
+    )
+
+
+def test_unreachable_member_with_data_requires_accept_data_loss() -> None:
+    observed = with_object(
+        with_lost_quorum("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"].raw
+    )
+    assert plan_for(observed).rule != "recover_quorum"
+    message = recovery_rejection_reason(make_state(observed)) or ""
+    assert "a-1 may have newer data but does not respond. Pod a-1 is missing." in message
+    assert "delete" not in message.lower()
+    assert "The recovery loses writes after revision 50 that did not reach a-2, even if they reached a-1" in message
+    assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover_quorum"
+
+
+def test_corrupt_member_is_not_skipped_without_accept_data_loss() -> None:
+    """Its log can be intact. etcd also reports an invalid database if the disk fails to read it."""
+    log = '{"level":"panic","msg":"failed to open database","error":"invalid database"}'
+    observed = with_pod(with_lost_quorum("a-0", forceFrom="a-2"), "a-1", state=terminated(log), ready=False)
+    observed = with_pod(observed, "a-2", ready=False)
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_desired(), "a-2")))
+    assert "a-1 may have newer data" in (recovery_rejection_reason(make_state(observed)) or "")
+    assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover_quorum"
+
+
+def test_lagging_source_requires_accept_data_loss() -> None:
+    behind = leaderless(answer(make_desired(members=5), "a-2", raft_index=90, revision=40))
+    ahead = leaderless(answer(make_desired(members=5), "a-1", raft_index=95, revision=45))
+    observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
+    observed = replace(observed, answers={}, agent_image="operator:1")
+    observed = with_answer(with_answer(down(observed, "a-0", "a-3", "a-4"), "a-2", behind), "a-1", ahead)
+    observed = with_status(observed, quorum_lost={"since": SINCE})
+    assert "a-1 has newer data (revisions 41 to 45). Set spec.recovery.forceFrom to a-1" in (
+        recovery_source_problem(make_state(observed), "a-2") or ""
+    )
+    assert not recovery_source_problem(make_state(observed), "a-1")
+    accepted = with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)
+    lost = "The recovery loses writes after revision 40 that did not reach a-2, even if they reached a-1"
+    assert lost in recovery_step(accepted).reason
+
+
+def two_of_five(**recovery: Any) -> Observation:
+    """Build two survivors of five members that report the same committed index."""
+    observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
+    observed = down(replace(observed, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
+    for name in ("a-1", "a-2"):
+        observed = with_answer(observed, name, leaderless(answer(make_desired(members=5), name)))
+    return with_recovery_spec(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
+
+
+def test_survivor_logs_are_compared_unless_data_loss_is_accepted() -> None:
+    step = recovery_step(two_of_five(forceFrom="a-2"))
+    assert record_of(step.manifest)["candidates"] == ["a-1", "a-2"]
+    assert "did not reach a-2 or a-1." in step.reason
+    accepted = recovery_step(two_of_five(forceFrom="a-2", acceptDataLoss=True))
+    assert "did not reach a-2, even if they reached a-1" in accepted.reason
+
+
+# --- recovery in progress ---------------------------------------------------------------------------------------------
+
+
+def recovery(state: Any, member: str = "a-2") -> Recovery:
+    return Recovery(quorum_lost_at=SINCE, member=member, phase=state, revision=50)
+
+
+def recovery_in_state(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...] = ("a-2",)) -> Observation:
+    """Build a recovery from a-2 whose record and objects are in this state."""
+    desired = replace(with_ca_digests(make_desired()), recovery=recovery(state))
+    if state != "Stopping":
+        desired = replace(desired, members=("a-2",), member_records={"a-2": desired.member_records["a-2"]})
+    observed = with_lost_quorum("a-0", "a-1", forceFrom="a-2")
+    missing = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
+    observed = without(replace(observed, answers={}), "pods", *missing)
+    for claim in claims:
+        observed = with_object(observed, "claims", observation().objects.claims[f"data-{claim}"].raw)
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
+
+
+def live_recovery_pod(*, ready: bool = False, **metadata: Any) -> Manifest:
+    desired = replace(make_desired(), recovery=recovery("ForcingNewCluster"))
+    manifest = recovery_pod(desired, recovery("ForcingNewCluster"), "operator:1")
+    stored = live(manifest, **metadata)
+    running = pod("a-2", ready=ready)
+    return {**stored, "status": running["status"]}
+
+
+def with_source_claim_marked(observed: Observation) -> Observation:
+    return annotated(observed, "claims", "data-a-2", members="a-2")
+
+
+def test_recovery_stops_all_members_first() -> None:
+    observed = recovery_in_state("Stopping", pods=("a-1", "a-2"), claims=("a-1", "a-2"))
+    observed = with_object(observed, "stateful_sets", observation().objects.stateful_sets["a"].raw)
+    step = recovery_step(observed)
+    assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
+
+
+@pytest.mark.parametrize("kind", ["pods", "other_pods"])
+def test_recovery_waits_for_old_member_pods(kind: str) -> None:
+    old = pod("a-1", deletionTimestamp="2026-11-21T11:59:00Z", node="n7")
+    observed = with_object(recovery_in_state("Stopping"), kind, old)
+    plan = plan_for(observed)
+    assert (plan.rule, plan.steps) == ("recover_quorum", ())
+    assert "a-1 is still terminating. If node n7 is permanently shut down, delete the Node" in plan.waiting
+    assert condition(observed, "Progressing") == ("RecoveringQuorum", sentences(plan.waiting))
+    assert reported_status(observed).phase == "Recovering"
+
+
+def test_recovery_waits_for_any_pod_that_mounts_member_volume() -> None:
+    unowned = pod("debug")
+    unowned["spec"]["volumes"] = [{"name": "x", "persistentVolumeClaim": {"claimName": "data-a-1"}}]
+    assert plan_for(with_object(recovery_in_state("Stopping"), "other_pods", unowned)).waiting
+
+
+def test_recovery_can_be_canceled_while_stopping() -> None:
+    step = recovery_step(with_recovery_spec(recovery_in_state("Stopping")))
+    assert "recovery" not in record_fields(step.manifest)
+    assert "forceFrom was removed" in step.reason
+
+
+def test_recovery_is_canceled_when_quorum_returns() -> None:
+    observed = replace(recovery_in_state("Stopping", pods=("a-0", "a-1", "a-2")), answers=observation().answers)
+    assert plan_for(observed).steps == (), "the status must first report the end of this quorum loss"
+    assert reported_status(observed).quorum_lost is None
+    assert "the quorum has returned" in recovery_step(with_status(observed, quorum_lost=None)).reason
+
+
+def test_canceled_request_does_not_apply_to_next_loss() -> None:
+    """Members that were already stopping exit right after the quorum has returned and acknowledged writes."""
+    stopped = with_status(recovery_in_state("Stopping"), quorum_lost=None)
+    assert reported_status(stopped).quorum_lost is None
+    step = recovery_step(stopped)
+    assert "recovery" not in record_fields(step.manifest)
+    after = with_object(stopped, "config_maps", live(step.manifest))
+    assert plan_for(after).rule != "recover_quorum"
+    assert (quorum_lost := reported_status(after).quorum_lost) is not None
+    assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
+
+
+def test_source_becomes_only_recorded_member_after_pods_stop() -> None:
+    step = recovery_step(recovery_in_state("Stopping", claims=("a-1", "a-2")))
+    manifest = step.manifest
+    assert record_of(manifest)["phase"] == "ForcingNewCluster"
+    assert set(record_fields(manifest)["members"]) == {"a-2"}
+    assert set(manifest["data"]) == {"a-2.yaml", RECOVERY_FILE}
+    file = yaml.safe_load(manifest["data"][RECOVERY_FILE])
+    assert file["force-new-cluster"] is True
+    assert all("127.0.0.1" in file[key] for key in ("listen-peer-urls", "listen-client-urls"))
+    assert "force-new-cluster" not in manifest["data"]["a-2.yaml"]
+
+
+def test_other_volumes_are_marked_removed_before_forcing() -> None:
+    plan = plan_for(recovery_in_state("ForcingNewCluster", claims=("a-1", "a-2")))
+    fields = {step.name: dict(step.annotations) for step in plan.steps if isinstance(step, Annotate)}
+    assert fields == {
+        "data-a-1": {n.MEMBER_STATE: "removed", n.OLD_DATA: "first=2026-11-21T12:00:00Z"},
+        "data-a-2": {n.MEMBER_STATE: "member", n.MEMBERS: "a-2"},
+    }
+    assert len(plan.steps) == 2
+
+
+def test_recovery_pod_forces_new_cluster() -> None:
+    step = recovery_step(with_source_claim_marked(recovery_in_state("ForcingNewCluster")))
+    manifest = step.manifest
+    assert (manifest["kind"], manifest["metadata"]["name"], step.absent) == ("Pod", "a-2-recovery", True)
+    (etcd,) = manifest["spec"]["containers"]
+    assert etcd["command"][-1] == f"--config-file=/etc/etcd/$(POD_NAMESPACE)/{RECOVERY_FILE}"
+    assert etcd["readinessProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"
+    (before,) = manifest["spec"]["initContainers"]
+    assert (before["image"], before["command"][-2:]) == (
+        "operator:1",
+        ["commit", DIRECTORY],
+    )
+    assert before["securityContext"] == etcd["securityContext"]
+    assert {"name": "data", "persistentVolumeClaim": {"claimName": "data-a-2"}} in manifest["spec"]["volumes"]
+    assert not n.selector_labels("a").items() <= manifest["metadata"]["labels"].items()
+
+
+def test_recovery_requires_agent_image() -> None:
+    asked = replace(with_lost_quorum("a-0", "a-1", forceFrom="a-2"), agent_image="")
+    assert plan_for(asked).rule != "recover_quorum"
+    assert "Set AGENT_IMAGE" in condition(asked, "Progressing")[1]
+    plan = plan_for(replace(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), agent_image=""))
+    assert (plan.rule, plan.steps) == ("recover_quorum", ())
+    assert "Set AGENT_IMAGE" in plan.waiting
+
+
+def test_recovery_waits_for_recovery_pod_readiness() -> None:
+    plan = plan_for(
+        with_object(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), "other_pods", live_recovery_pod())
+    )
+    assert not plan.steps
+    assert plan.waiting == "Recovering quorum from a-2: making it the only member. Pod a-2-recovery is starting."
+
+
+def test_recovery_pod_failure_is_reported() -> None:
+    failing = live_recovery_pod()
+    failing["status"] = pod("a-2", state=terminated('{"level":"fatal","msg":"crc mismatch","error":"x"}'))["status"]
+    failing["status"]["conditions"] = []
+    waiting = plan_for(
+        with_object(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), "other_pods", failing)
+    ).waiting
+    assert "a-2-recovery exited: the write-ahead log is corrupt" in waiting
+    assert "To use another member" in waiting
+
+
+def test_ready_recovery_pod_advances_state_and_removes_its_config() -> None:
+    step = recovery_step(
+        with_object(
+            with_source_claim_marked(recovery_in_state("ForcingNewCluster")),
+            "other_pods",
+            live_recovery_pod(ready=True),
+        )
+    )
+    assert record_of(step.manifest)["phase"] == "BumpingRevision"
+    assert set(step.manifest["data"]) == {"a-2.yaml"}
+
+
+def test_members_stay_stopped_until_recovery_pod_is_gone() -> None:
+    observed = with_object(recovery_in_state("Completed"), "other_pods", live_recovery_pod(ready=True))
+    step = recovery_step(observed)
+    assert (step.kind, step.name, step.uid) == ("Pod", "a-2-recovery", "uid-Pod-a-2-recovery")
+    terminating = live_recovery_pod(ready=True, deletionTimestamp="2026-11-21T11:59:00Z")
+    plan = plan_for(with_object(observed, "other_pods", terminating))
+    assert (plan.rule, plan.steps) == ("recover_quorum", ())
+    assert reported_status(observed).phase == "Recovering"
+
+
+def test_stateful_set_scales_up_after_recovery() -> None:
+    stopped = recovery_in_state("ForcingNewCluster").objects.stateful_sets["a"].raw
+    plan = plan_for(with_object(recovery_in_state("Completed"), "stateful_sets", stopped))
+    (step,) = plan.steps
+    assert isinstance(step, Apply)
+    assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 3)
+
+
+def test_recovery_runs_once_per_quorum_loss() -> None:
+    observed = recovery_in_state("Completed", pods=("a-2",))
+    assert plan_for(observed).rule != "recover_quorum"
+    assert not recovery_rejection_reason(make_state(observed))
+    result = reported_status(observed).recovery
+    assert result is not None
+    assert (result.force_from, result.phase, result.revision) == ("a-2", "Completed", 50)
+
+
+def test_failed_start_after_recovery_is_a_new_quorum_loss() -> None:
+    observed = recovery_in_state("Completed")
+    late = with_object(
+        observed, "pods", pod("a-2", created=f"{NOW - timedelta(minutes=2):%Y-%m-%dT%H:%M:%SZ}", ready=False)
+    )
+    assert (quorum_lost := reported_status(late).quorum_lost) is not None
+    assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
+    assert plan_for(late).rule != "recover_quorum"
+
+
+def test_changing_source_requires_accept_data_loss() -> None:
+    observed = with_recovery_spec(
+        with_source_claim_marked(recovery_in_state("ForcingNewCluster", claims=("a-1", "a-2"))), forceFrom="a-1"
+    )
+    assert "can no longer be read" in (recovery_rejection_reason(make_state(observed)) or "")
+    accepted = with_recovery_spec(observed, forceFrom="a-1", acceptDataLoss=True)
+    step = recovery_step(accepted)
+    fields = {"quorumLostAt": SINCE, "member": "a-1", "phase": "Stopping", "irreversible": True}
+    assert record_of(step.manifest) == fields
+
+
+def test_recovery_pod_of_previous_source_is_deleted_first() -> None:
+    foreign = live_recovery_pod(name="a-1-recovery")
+    observed = with_object(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), "other_pods", foreign)
+    step = recovery_step(observed)
+    assert (step.kind, step.name) == ("Pod", "a-1-recovery")
+
+
+def test_recovery_record_is_read_from_stateful_set_without_config_map() -> None:
+    observed = without(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), "config_maps")
+    plan = plan_for(observed)
+    assert plan.rule == "recover_quorum"
+    assert all(isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap" for step in plan.steps)
+
+
+def test_nothing_is_done_while_paused() -> None:
+    observed = with_spec(with_lost_quorum("a-0", "a-1"), paused=True, recovery={"forceFrom": "a-2"})
+    assert plan_for(observed).rule == "wait_when_paused"
+
+
+def test_recovery_pod_name_is_not_a_member_name() -> None:
+    assert NAMES.ordinal(NAMES.recovery_pod("a-2")) is None
+
+
+def test_external_scale_up_during_recovery_is_reverted() -> None:
+    def scale(manifest: Manifest) -> None:
+        manifest["spec"]["replicas"] = 3
+
+    step = recovery_step(
+        edited(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), "stateful_sets", "a", scale)
+    )
+    assert (step.manifest["kind"], step.manifest["spec"]["replicas"]) == ("StatefulSet", 0)
+
+
+def test_log_pod_uses_member_node_selector() -> None:
+    selector = {"kubernetes.io/arch": "amd64"}
+    manifest = recovery_log_pod(
+        make_desired(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1"
+    )
+    assert manifest["spec"]["nodeSelector"] == selector
+    assert "affinity" not in manifest["spec"], "the pod needs no anti-affinity to members"
+
+
+def test_members_stay_stopped_when_the_config_map_loses_its_annotations() -> None:
+    observed = edited(
+        recovery_in_state("ForcingNewCluster"),
+        "config_maps",
+        "a-config",
+        lambda live: live["metadata"].pop("annotations"),
+    )
+    assert make_state(observed).desired.replicas == 0
+
+
+def test_node_deletion_is_not_suggested_during_the_grace_period() -> None:
+    old = pod("a-1", deletionTimestamp="2026-11-21T12:00:20Z", node="n7")
+    waiting = plan_for(with_object(recovery_in_state("Stopping"), "pods", old)).waiting
+    assert "Waiting for pod a-1 to stop." in waiting
+    assert "delete the Node" not in waiting
+
+
+def test_summary_of_a_blocked_recovery_gives_the_cause() -> None:
+    rejection = Problem(reason="Forbidden", message="Cannot apply Pod a-0-recovery: exceeded quota.")
+    ready = ready_condition(make_state(recovery_in_state("ForcingNewCluster")), Outcome(plan=Plan(), error=rejection))
+    assert ready.message == f"The quorum recovery is blocked. {rejection.message}"
