@@ -209,7 +209,8 @@ def test_cluster_without_pods_backs_off_although_it_retries(scheduler: Scheduler
     world.apply(spec())
     scheduler.run(1500)
     scheduler.run(600)
-    assert 4 <= scheduler.evaluations <= 14
+    # A retry takes three evaluations: from the cache, from a live read, and after its own watch event.
+    assert 4 <= scheduler.evaluations <= 21
 
 
 def test_unschedulable_cluster_backs_off_and_wakes_on_an_event(scheduler: Scheduler) -> None:

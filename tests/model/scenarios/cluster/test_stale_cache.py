@@ -7,9 +7,6 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.clients.kube.resources import APISERVERBINDINGS
-from etcd_operator.controllers.cluster.observe.namespace_index import MAX_INDEXED_OBJECTS
-from etcd_operator.runtime.controller import CONFLICT_RETRY_SECONDS
 from model.scenarios.builders import condition
 from model.simulator.watches import WATCHED_KINDS
 from model.simulator.world import CLAIM, World
@@ -51,28 +48,10 @@ def run_until_restart_is_next(world: World) -> None:
     raise AssertionError("no restart was planned")
 
 
-def test_creation_reads_the_objects_only_twice(world: World) -> None:
-    world.operator.watches.start(APISERVERBINDINGS)
-    reads = 0
-    for _ in range(25):
-        run(world, 1)
-        reads += world.operator.kube.reads
-    assert condition(world, "Ready")["status"] == "True"
-    assert reads == 13 + 3 + 13  # Before the first write, the members' claims, and before the bootstrap is recorded.
-
-
-def test_conflict_over_the_finalizer_does_not_slow_down_the_creation(world: World) -> None:
-    world.apply(EtcdClusterSpec.model_validate({"members": 3, "storage": {"deletionPolicy": "Delete"}}))
-    run_until_exists(world, "ConfigMap", "a-config")
-    world.edit("EtcdCluster", "a", {"metadata": {"labels": {"synced": "true"}}})
-    assert "patch EtcdCluster" in world.reconcile(watch_lags=True)
-    assert world.operator.result.requeue_after == CONFLICT_RETRY_SECONDS
-    reads = 0
-    for _ in range(30):
-        run(world, 1)
-        reads += world.operator.kube.reads
-    assert condition(world, "Ready")["status"] == "True"
-    assert reads == 3 + 14  # The members' claims, and the objects and bindings before the bootstrap is recorded.
+def test_routine_steps_of_a_new_cluster_have_no_events(world: World) -> None:
+    world.settle()
+    reasons = [event.partition(":")[0].removeprefix("Normal ") for event in world.operator.events]
+    assert reasons == ["Bootstrapping", "Bootstrapped", "CreatingClientAccess", "Available"]
 
 
 def test_restarted_operator_observes_a_healthy_cluster_without_requests(world: World) -> None:
@@ -196,14 +175,6 @@ def test_unwatched_object_that_takes_a_name_during_creation_is_not_used(world: W
     run(world, 10)
     assert world.has_condition_reason("NameConflict")
     assert world.store.get("StatefulSet", "a") is None
-
-
-def test_taken_name_is_found_in_a_large_namespace(world: World) -> None:
-    for number in range(MAX_INDEXED_OBJECTS):
-        world.store.add_foreign("Service", f"a-{number}")
-    world.store.add_foreign("Service", "a-peers")
-    assert set(run(world, 2)) == {"apply status"}
-    assert world.has_condition_reason("NameConflict")
 
 
 @pytest.mark.sampled(every=7)

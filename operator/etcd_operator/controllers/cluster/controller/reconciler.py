@@ -1,8 +1,8 @@
 """Reconciles an EtcdCluster: observe, plan, execute, and update the status.
 
 The controller's in-memory state is safe to lose. `polling` decides when a cluster is reconciled without an event.
-A reconcile starts from the watch cache. Before it changes anything, it reads the objects from the API server and plans
-again. `confirmation` defines the exceptions.
+An evaluation of cached objects may conclude that there is nothing to do. Anything else is planned again from a live
+read.
 """
 
 import asyncio
@@ -17,8 +17,6 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS
-from etcd_operator.controllers.cluster.controller.cache_trust import CacheTrust
-from etcd_operator.controllers.cluster.controller.confirmation import is_creation_status, needs_confirmation
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import (
     REBIND_GRACE_SECONDS,
@@ -60,7 +58,7 @@ from etcd_operator.controllers.cluster.operations.common.rejections import (
     summarize,
     write_of,
 )
-from etcd_operator.controllers.cluster.operations.common.steps import Apply, Operation, Outcome, Plan
+from etcd_operator.controllers.cluster.operations.common.steps import Operation, Outcome, Plan, Step
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
 from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
 from etcd_operator.controllers.cluster.operations.findings import collect_findings
@@ -105,7 +103,11 @@ class ClusterMemory(Memory):
     """The in-memory state of one EtcdCluster. Times are monotonic seconds."""
 
     previous_read: PreviousRead = field(default_factory=PreviousRead)
-    cache_trust: CacheTrust = field(default_factory=CacheTrust)
+    #: Whether the next evaluation skips the watch cache. The cache lacks unlabeled objects, and it may lack a write
+    #: that only seemed to fail.
+    needs_live_read: bool = False
+    #: A plan that repeats these steps is no progress, because they had no effect.
+    last_steps: tuple[Step, ...] = ()
     #: None if the last evaluation did not finish.
     pending: PendingEvaluation | None = None
     #: When the cluster last made progress: a step was executed, or an object or a condition changed.
@@ -135,10 +137,6 @@ class Evaluation:
     live: ObservedObjects
     state: ClusterState
     plan: Plan
-    #: Whether the objects are from the watch cache.
-    is_cached: bool
-    #: The status for this plan, if it was already built.
-    status: EtcdClusterStatus | None = None
 
 
 class EtcdClusterController(BaseController[ClusterMemory]):
@@ -168,12 +166,16 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return await self._sync_live(memory, raw)
 
     async def sync_cached(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result | None:
-        """Evaluate the cached objects. Act on the result if that is safe, and otherwise confirm it with a live read."""
-        if memory.namespace_terminating or memory.cache_trust.needs_live_read:
+        """Evaluate the cached objects. If there is anything to write, start again from a live read."""
+        if memory.namespace_terminating or memory.needs_live_read:
             return None
         cached = await self._read_and_evaluate(memory, raw, recent, refresh=False)
-        if accepted := await self._accept_cached(cached):
-            return await self._execute(accepted)
+        if not cached.plan.steps and not cached.plan.checks:
+            status = self._build_status(cached)
+            if not self._is_status_due(cached, status):
+                self._report_confirmed_requests(cached)
+                self._on_object(memory.key, {**raw, "status": as_json(status)})
+                return self._schedule_next_reconcile(cached, status)
         responses = Responses(cached.state.observed.answers, cached.state.observed.answered_at)
         return await self._read_and_run(memory.key, partial(self._sync_live, recent=responses))
 
@@ -245,7 +247,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.pending = None
             return Result()
         current = await self._read_and_evaluate(memory, raw, recent, refresh=True)
-        memory.cache_trust.on_live_evaluation(has_unwatched_objects=current.live.has_unwatched_objects)
+        memory.needs_live_read = current.live.has_unwatched_objects
         if _may_be_in_terminating_namespace(current):
             memory.namespace_terminating = await release_terminating_namespace(self._kube, memory.key.namespace)
             if memory.namespace_terminating:
@@ -267,7 +269,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         memory.pending = None
         live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
         memory.previous_read = live.for_next_read()
-        memory.cache_trust.on_objects_read(live.cluster.metadata.generation)
         marker = progress_marker(live.cluster, live.names, live.objects)
         if marker != memory.progress_marker:
             memory.progress_marker = marker
@@ -277,34 +278,18 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             recent = None  # The responses may come from pods that no longer exist.
         return await self._evaluate(memory, live, recent, refresh=refresh)
 
-    async def _accept_cached(self, cached: Evaluation) -> Evaluation | None:
-        """Return the evaluation if its writes are safe without a live read, otherwise None."""
-        memory, plan = cached.memory, cached.plan
-        is_creating = memory.cache_trust.is_creating
-        if needs_confirmation(cached.state, plan, is_creating=is_creating):
-            return None
-        if is_progress(plan):
-            if memory.cache_trust.is_repeated(plan) or await self._would_mount_existing_claim(cached):
-                return None
-            return cached
-        status = self._build_status(cached)
-        may_report = is_creating and is_creation_status(status)
-        return replace(cached, status=status) if may_report or not _is_status_outdated(cached.live, status) else None
-
-    async def _would_mount_existing_claim(self, cached: Evaluation) -> bool:
-        """Whether the plan creates the StatefulSet although a member's claim exists. The cache may lack that claim."""
-        created_kinds = [step.manifest["kind"] for step in cached.plan.steps if isinstance(step, Apply) and step.absent]
-        return "StatefulSet" in created_kinds and await self._observer.has_member_claims(cached.live)
-
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
         structlog.contextvars.bind_contextvars(rule=plan.rule)
         if not await self._passes_checks(current):
             return await self._report_rejection(current)
-        confirmed = memory.etcd_requests.pop_confirmed(current.state.membership)
-        self._record_completed(current, Plan(steps=confirmed))
-        if plan.steps and (interrupted := await self._execute_tracked(current)):
-            return interrupted
+        self._report_confirmed_requests(current)
+        if plan.steps:
+            memory.needs_live_read = True
+            if interrupted := await self._execute_steps(current):
+                return interrupted
+            # After progress, the next evaluation probably has something to write. Starting from the cache wastes CPU.
+            memory.needs_live_read = current.live.has_unwatched_objects or is_progress(plan)
         return self._schedule_next_reconcile(current, await self._update_status(current))
 
     async def _passes_checks(self, current: Evaluation) -> bool:
@@ -323,19 +308,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 raise
             current.memory.failed_writes.forget(write)
         return True
-
-    async def _execute_tracked(self, current: Evaluation) -> Result | None:
-        """Call `_execute_steps`, and report the outcome to `CacheTrust`."""
-        trust, state, plan = current.memory.cache_trust, current.state, current.plan
-        trust.on_steps_started(state, plan)
-        try:
-            interrupted = await self._execute_steps(current)
-        except Conflict:
-            trust.on_steps_conflicted(plan, is_cached=current.is_cached)
-            raise
-        if interrupted is None:
-            trust.on_steps_succeeded(state, plan, has_unwatched_objects=current.live.has_unwatched_objects)
-        return interrupted
 
     async def _execute_steps(self, current: Evaluation) -> Result | None:
         """Execute the plan's steps. Return None if all succeed, and otherwise the result of the reconcile."""
@@ -364,10 +336,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                     await release_terminating_namespace(self._kube, memory.key.namespace)
                 memory.namespace_terminating = True
                 return Result()
-            if current.is_cached:
-                # A stale cache may have caused the error. Retry after a live read, and report only that failure.
-                log.info("cluster.cached_plan_failed", error=str(error))
-                return _continue_now(current)
             if not self._record_attempt(current, executor, started_at):
                 await self._update_status(current)
                 raise
@@ -382,11 +350,13 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         await self._update_status(replace(current, plan=self._plan(current.memory, current.state)))
         return _continue_now(current)
 
+    def _report_confirmed_requests(self, current: Evaluation) -> None:
+        confirmed = current.memory.etcd_requests.pop_confirmed(current.state.membership)
+        self._record_completed(current, Plan(steps=confirmed))
+
     def _record_completed(self, current: Evaluation, completed: Plan) -> None:
         current.memory.etcd_requests.record_success(completed.steps)
-        # Plans from the cache are the routine steps of a new cluster. They need no events even if clients have access.
-        published = current.state.published and not current.is_cached
-        self._emit_events(current.live.raw, events_for_steps(completed, published=published))
+        self._emit_events(current.live.raw, events_for_steps(completed, published=current.state.published))
 
     def _record_attempt(self, current: Evaluation, executor: Executor, started_at: float) -> bool:
         """Record the result of each step, and return whether any write was rejected."""
@@ -435,7 +405,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             endpoints=self._observer.endpoints(live),
             cluster_id=state.desired.cluster_id,
             objects=live.objects,
-            is_cached=current.is_cached,
             resize_rejections=memory.resize_rejections,
             delivery_rejections=self._clients.rejections(memory.key.namespace, memory.key.name),
             accepted_mutations=memory.accepted_mutations,
@@ -450,7 +419,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         await self._fleet.load(live.cluster)
         started_at = self._clock.monotonic()
         observed, cross_namespace = await asyncio.gather(
-            self._observer.observe(live, recent, refresh=refresh, is_creating=memory.cache_trust.is_creating),
+            self._observer.observe(live, recent, refresh=refresh),
             self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
         )
         observed = replace(
@@ -465,7 +434,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if rejected_pods := await self._templates.find_rejections(state):
             state = ClusterState.of(replace(observed, template_rejections=rejected_pods))
         state = self._with_overdue_pods(memory, state)
-        return Evaluation(memory, live, state, self._plan(memory, state), is_cached=not refresh)
+        return Evaluation(memory, live, state, self._plan(memory, state))
 
     def _with_overdue_pods(self, memory: ClusterMemory, state: ClusterState) -> ClusterState:
         now = self._clock.monotonic()
@@ -477,8 +446,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
         memory, plan, now = current.memory, current.plan, self._clock.monotonic()
-        is_repeated = memory.cache_trust.is_repeated(plan)
-        memory.cache_trust.on_reconcile_finished(plan)
+        is_repeated = plan.steps == memory.last_steps
+        memory.last_steps = plan.steps
         if is_progress(plan) and not is_repeated:
             memory.idle_since = now
             return _continue_now(current)
@@ -519,28 +488,26 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._fleet.record(cluster, status)
         return status
 
+    def _is_status_due(self, current: Evaluation, new: EtcdClusterStatus) -> bool:
+        # A rejected update is retried even without a change, because only a success unblocks restores.
+        if rejection := current.memory.failed_writes.rejections(self._clock.monotonic()).get(STATUS_WRITE):
+            return rejection.retry_due
+        live = current.live
+        return has_changed(as_json(new), live.raw.get("status"), live.cluster.spec.options.quota_backend_bytes)
+
     async def _update_status(self, current: Evaluation) -> EtcdClusterStatus:
         """Write the status if it is outdated. Return it, even if it was not written."""
         memory, live = current.memory, current.live
         if current.plan.operation is Operation.RECORD_BOOTSTRAP:
             return live.cluster.status  # The step just wrote status.bootstrap. The next reconcile updates the rest.
-        if current.is_cached and is_progress(current.plan):
-            return live.cluster.status  # The next reconcile follows at once, and reports the result.
-        new = current.status or self._build_status(current)
-        memory.cache_trust.on_status_built(new)
+        new = self._build_status(current)
         started_at = self._clock.monotonic()
-        rejection = memory.failed_writes.rejections(started_at).get(STATUS_WRITE)
-        # A rejected update is retried even without a change, because only a success unblocks restores.
-        is_due = rejection.retry_due if rejection else _is_status_outdated(live, new)
+        is_due = self._is_status_due(current, new)
         events = events_for_status_change(live.cluster.status, new)
         try:
-            updated = await self._write_status(
-                memory.key, live.raw, new, events, is_due=is_due, is_cached=current.is_cached
-            )
+            updated = await self._write_status(memory.key, live.raw, new, events, is_due=is_due)
         except KubeError as error:
-            memory.cache_trust.on_status_write_failed()
-            if current.is_cached and isinstance(error, Conflict):
-                raise
+            memory.needs_live_read = True
             if isinstance(error, LeadershipLost) or not self._record_failure(current, STATUS_WRITE, error, started_at):
                 raise
             return new
@@ -579,10 +546,6 @@ def _may_be_in_terminating_namespace(current: Evaluation) -> bool:
     has_finalizer = CLUSTER_FINALIZER in cluster.metadata.finalizers or current.plan.rule == sync_finalizer.__name__
     has_pods = any(not pod.is_terminating for pod in current.live.objects.pods.values())
     return has_finalizer and cluster.status.bootstrap is not None and not has_pods
-
-
-def _is_status_outdated(live: ObservedObjects, new: EtcdClusterStatus) -> bool:
-    return has_changed(as_json(new), live.raw.get("status"), live.cluster.spec.options.quota_backend_bytes)
 
 
 def _continue_now(current: Evaluation) -> Result:

@@ -86,9 +86,8 @@ class Executor:
     etcd: EtcdClient
     endpoints: Mapping[str, Endpoint]
     cluster_id: str
-    #: The objects that the steps were planned from, and whether they came from the watch cache.
+    #: The objects that the steps were planned from.
     objects: Objects = field(default_factory=Objects)
-    is_cached: bool = False
     #: Volume expansions that the API server rejected, by claim UID.
     resize_rejections: dict[str, ResizeRejection] = field(default_factory=dict)
     #: Failed writes and deletions of client Secrets in other namespaces.
@@ -209,36 +208,20 @@ async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
 
 
 async def _apply(executor: Executor, manifest: Manifest, *, absent: bool) -> Manifest:
-    """Apply the manifest. If `absent` is true, refuse to overwrite an unowned object that has the same name.
-
-    Raises:
-        Conflict: The step was planned from the watch cache, and the object is not as it was cached.
-    """
+    """Apply the manifest. If `absent` is true, refuse to overwrite an unowned object that has the same name."""
     kube, metadata = executor.kube, manifest["metadata"]
-    identity = (manifest["kind"], metadata["name"])
-    observed = next((live for live in executor.objects.all() if (live.kind, live.name) == identity), None)
     is_secret = manifest["kind"] == SECRETS.kind
-    typed = with_secret_type(manifest, observed.raw if observed else None) if is_secret else manifest
-    if executor.is_cached:
-        return await kube.apply(_if_unchanged(typed, observed))
-    if absent and observed is None:
+    is_observed = any((live.kind, live.name) == (manifest["kind"], metadata["name"]) for live in executor.objects.all())
+    if absent and not is_observed:
+        create_only = {**manifest, "metadata": {**metadata, "resourceVersion": ABSENT_VERSION}}
         with suppress(Conflict):
-            return await kube.apply(_if_unchanged(typed, None))
+            return await kube.apply(with_secret_type(create_only, None) if is_secret else create_only)
     if not absent and not is_secret:
         return await kube.apply(manifest)
     existing = await kube.get(resource_of(manifest), metadata["namespace"], metadata["name"])
     if absent and existing is not None:
         _check_ownership(KubeObject(manifest), KubeObject(existing))
     return await kube.apply(with_secret_type(manifest, existing) if is_secret else manifest)
-
-
-def _if_unchanged(manifest: Manifest, observed: KubeObject | None) -> Manifest:
-    """Add the precondition that the object is as observed. None means that it does not exist."""
-    if observed is None:
-        preconditions = {"resourceVersion": ABSENT_VERSION}
-    else:
-        preconditions = {"uid": observed.uid, "resourceVersion": observed.metadata["resourceVersion"]}
-    return {**manifest, "metadata": {**manifest["metadata"], **preconditions}}
 
 
 def _record_mutation(desired: Manifest, live: Manifest, accepted: AcceptedMutations) -> None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.kube.cache import WatchCache, is_watched
+from etcd_operator.clients.kube.cache import Reader, WatchCache, is_watched
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError, NotFound
 from etcd_operator.clients.kube.resources import (
@@ -28,7 +28,6 @@ from etcd_operator.clients.kube.resources import (
     STATEFULSETS,
 )
 from etcd_operator.controllers.cluster.observe.events import ObjectWarnings, current_warnings, read_warning_events
-from etcd_operator.controllers.cluster.observe.namespace_index import NamespaceIndex
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.resources.secrets import Side, requested_tls
 from etcd_operator.controllers.cluster.state.ca import has_expired, is_successor, parse_stored_ca
@@ -43,8 +42,6 @@ from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Worklo
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.runtime.clock import Clock
 
-_Reader = Kube | WatchCache | NamespaceIndex
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PreviousRead:
@@ -52,8 +49,6 @@ class PreviousRead:
 
     known_cas: Mapping[str, Secret] = field(default_factory=dict)
     warnings: Mapping[str, ObjectWarnings] = field(default_factory=dict)
-    #: Whether the cluster had neither a ConfigMap nor a StatefulSet.
-    was_uninitialized: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -81,8 +76,7 @@ class ObservedObjects:
         return not all(is_watched(CLUSTER_KINDS[live.kind], live.raw) for live in objects)
 
     def for_next_read(self) -> PreviousRead:
-        was_uninitialized = not _is_initialized(self.names, self.objects)
-        return PreviousRead(known_cas=self.known_cas, warnings=self.warnings, was_uninitialized=was_uninitialized)
+        return PreviousRead(known_cas=self.known_cas, warnings=self.warnings)
 
 
 class ObjectObserver:
@@ -102,12 +96,14 @@ class ObjectObserver:
         cluster = EtcdCluster.model_validate(raw)
         namespace, name = cluster.metadata.namespace, cluster.metadata.name
         names = Names(name=name, namespace=namespace, domain=self._domain)
-        reader = await self._live_reader(cluster, names, previous) if refresh else self._cache
+        reader = self._kube if refresh else self._cache
         objects = await self._list_objects(reader, namespace, name)
         objects = await self._with_unlabeled(reader, cluster, names, objects)
         objects = await self._with_own_pods(reader, raw, names, objects)
+        # No pod of a new cluster is running at first. Their warnings are read only if that lasts.
+        read_all = refresh and cluster.status.bootstrap is not None
         warnings = await read_warning_events(
-            self._kube, namespace, name, objects, previous.warnings, now=self._clock.monotonic(), refresh=refresh
+            self._kube, namespace, name, objects, previous.warnings, now=self._clock.monotonic(), refresh=read_all
         )
         return ObservedObjects(
             raw=raw,
@@ -120,17 +116,6 @@ class ObjectObserver:
             certificate_requests=await self._list_certificate_requests(names, objects),
             nodes=await self._placements.list_nodes() if needs_nodes(cluster.spec, names, objects.services) else (),
         )
-
-    async def has_member_claims(self, live: ObservedObjects) -> bool:
-        """Ask the API server whether any claim has the name that a new StatefulSet would use for a member."""
-        names = live.names
-        claims = map(names.claim, names.members(live.cluster.spec.members))
-        return any(await asyncio.gather(*(self._kube.get(PVCS, names.namespace, claim) for claim in claims)))
-
-    async def _live_reader(self, cluster: EtcdCluster, names: Names, previous: PreviousRead) -> _Reader:
-        """Choose the cheaper way to read. Before its first write, a cluster looks up about 30 names."""
-        is_new = cluster.status.bootstrap is None and previous.was_uninitialized
-        return await NamespaceIndex.read(self._kube, names.namespace) if is_new else self._kube
 
     async def _read_provided_cas(self, cluster: EtcdCluster) -> dict[Side, Secret]:
         """Read the Secrets that contain user-provided CAs."""
@@ -159,7 +144,7 @@ class ObjectObserver:
             return ObservedRequests(list_error=f"Cannot list CertificateRequests: {cause}")
         return ObservedRequests(by_name=KubeObject.by_name(listed))
 
-    async def _list_objects(self, reader: _Reader, namespace: str, name: str) -> Objects:
+    async def _list_objects(self, reader: Reader, namespace: str, name: str) -> Objects:
         requests = (
             reader.list(resource, namespace, labels={CLUSTER_LABEL: name}) for resource in CLUSTER_KINDS.values()
         )
@@ -176,7 +161,7 @@ class ObjectObserver:
             claims=Claim.by_name(lists[PVCS.kind]),
         )
 
-    async def _with_own_pods(self, reader: _Reader, raw: Manifest, names: Names, objects: Objects) -> Objects:
+    async def _with_own_pods(self, reader: Reader, raw: Manifest, names: Names, objects: Objects) -> Objects:
         """Separate this cluster's member pods from all other pods.
 
         The lists are read concurrently. While a StatefulSet is recreated, the pod list can be older and still name
@@ -191,7 +176,7 @@ class ObjectObserver:
         others = {name: pod for name, pod in pods.items() if name not in member_pods}
         return replace(objects, pods=member_pods, other_pods=others)
 
-    async def _with_unlabeled(self, reader: _Reader, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
+    async def _with_unlabeled(self, reader: Reader, cluster: EtcdCluster, names: Names, objects: Objects) -> Objects:
         """Look up by name what the label selector did not return, and separate our objects from foreign ones."""
         listed = {(manifest.kind, manifest.name) for manifest in objects.all()}
         missing = [key for key in _names_in_use(cluster, names, objects) if key not in listed]

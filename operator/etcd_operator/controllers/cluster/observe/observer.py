@@ -70,10 +70,6 @@ class Observer:
         """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
         return await self._objects.read_objects(raw, previous, refresh=refresh)
 
-    async def has_member_claims(self, live: ObservedObjects) -> bool:
-        """Ask the API server whether any claim has the name that a new StatefulSet would use for a member."""
-        return await self._objects.has_member_claims(live)
-
     def forget(self, namespace: str, name: str) -> None:
         """Drop what is cached for a deleted EtcdCluster."""
         self._auth.forget(namespace, name)
@@ -98,24 +94,18 @@ class Observer:
         return await self._with_hashes(live, await self._with_auth(live, observed))
 
     async def observe(
-        self,
-        live: ObservedObjects,
-        recent: Responses | None = None,
-        *,
-        refresh: bool = True,
-        is_creating: bool = False,
+        self, live: ObservedObjects, recent: Responses | None = None, *, refresh: bool = True
     ) -> Observation:
         """Combine the objects with the members' responses.
 
         Args:
             recent: Responses to reuse. None queries the members.
             refresh: Whether further Kubernetes reads skip their caches. Set it if the objects were just read live.
-            is_creating: Whether the cluster is new and has had no problem yet.
         """
         now = self._clock.now()
         consumers = await read_consumers(self._kube, self._cache, self._watch_namespaces, live, refresh=refresh)
         placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
-            self._read_placements(live, refresh=refresh, is_creating=is_creating),
+            self._read_placements(live, refresh=refresh),
             self._query_members(live, recent),
             self._members.probe_tls(live, now),
             self._find_outdated_bindings(live, refresh=refresh),
@@ -184,21 +174,18 @@ class Observer:
             return replace(observed, hashes=None, hash_denial=error)
         return replace(observed, hashes=hashes, restored_keys=restored_keys)
 
-    async def _read_placements(
-        self, live: ObservedObjects, *, refresh: bool, is_creating: bool
-    ) -> Mapping[str, Placement]:
+    async def _read_placements(self, live: ObservedObjects, *, refresh: bool) -> Mapping[str, Placement]:
         """Read the state of the nodes on which unhealthy members and their volumes are located.
 
-        For a new cluster this is needed only if a pod is unschedulable, because its volume may be on a lost node. While
-        a migration blocks writes (phase Fenced), all pods are unready. The status then shows whether a member is
-        unhealthy.
+        Before the bootstrap, this is needed only if a pod is unschedulable, because its volume may be on a lost node.
+        Healthy members have unready pods just after the bootstrap, and while a migration blocks writes (phase Fenced).
+        The status then shows whether a member is unhealthy.
         """
         status = live.cluster.status
-        if status.phase == "Fenced" and all(member.healthy for member in status.members):
+        if status.phase in ("Creating", "Fenced") and all(member.healthy for member in status.members):
             return {}
         pods = live.objects.pods.items()
-        is_new = is_creating or live.cluster.status.bootstrap is None
-        if is_new and not any(diagnose_scheduling(name, pod) for name, pod in pods):
+        if status.bootstrap is None and not any(diagnose_scheduling(name, pod) for name, pod in pods):
             return {}
         return await self._placements.observe(live.names, live.objects, refresh=refresh)
 
