@@ -1,6 +1,6 @@
 """Changes the finalizers and annotations of objects that a user owns."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import Resource, resource_of
@@ -26,14 +26,16 @@ async def ensure_finalizer(kube: Kube, raw: Manifest, name: str, *, wanted: bool
     return True
 
 
-async def ensure_annotation(kube: Kube, raw: Manifest, key: str, value: str) -> Manifest:
-    """Set an annotation unless it already has this value, and return the resulting object.
-
-    Raises:
-        Conflict: The object changed after it was read.
-    """
+async def ensure_annotations(
+    kube: Kube, raw: Manifest, annotations: Mapping[str, str], *, without_finalizer: str = ""
+) -> None:
+    """Set annotations and remove a finalizer in one write, unless nothing would change. Raises `Conflict`."""
     metadata = raw["metadata"]
-    if (metadata.get("annotations") or {}).get(key) == value:
-        return raw
-    patch = {"metadata": {"resourceVersion": metadata["resourceVersion"], "annotations": {key: value}}}
-    return await kube.patch(resource_of(raw), metadata["namespace"], metadata["name"], patch, kind="merge")
+    change: Manifest = {}
+    if not annotations.items() <= (metadata.get("annotations") or {}).items():
+        change["annotations"] = dict(annotations)
+    if without_finalizer in metadata.get("finalizers", ()):
+        change["finalizers"] = [name for name in metadata["finalizers"] if name != without_finalizer]
+    if change:
+        change |= {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
+        await kube.patch(resource_of(raw), metadata["namespace"], metadata["name"], {"metadata": change}, kind="merge")

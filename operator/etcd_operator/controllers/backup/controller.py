@@ -5,7 +5,7 @@ The operator can restart at any point. The Job keeps running and is found again 
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
-from etcd_operator.clients.kube.metadata import ensure_annotation, ensure_finalizer
+from etcd_operator.clients.kube.metadata import ensure_annotations, ensure_finalizer
 from etcd_operator.clients.kube.resources import JOBS
 from etcd_operator.controllers.backup import plan
 from etcd_operator.controllers.backup.execute import delete_job, unblock_job
@@ -111,8 +111,8 @@ class EtcdBackupController(BaseController[Memory]):
             await self._policies.delete(observed)
         if report.phase in ("Completed", "Failed") and not has_unreadable_id(observed.backup):
             # Write the annotation before the status, because a finished backup is not evaluated again.
-            await ensure_annotation(
-                self._kube, observed.raw, BACKUP_ID, backup_id_annotation(observed.backup, observed.backup_id)
+            await ensure_annotations(
+                self._kube, observed.raw, {BACKUP_ID: backup_id_annotation(observed.backup, observed.backup_id)}
             )
         await self._update_status(key, observed, report)
         if report.phase in ("Completed", "Failed"):
@@ -153,11 +153,13 @@ class EtcdBackupController(BaseController[Memory]):
         raw, cluster = observed.raw, observed.cluster
         if cluster is None:
             return
+        annotations = {}
         if inherited := inherited_settings_annotation(cluster.spec):
-            raw = await ensure_annotation(self._kube, raw, INHERITED_SETTINGS, inherited)
+            annotations[INHERITED_SETTINGS] = inherited
         history = cluster_id_entries(cluster.status.restore_history or ())
         if history and not is_recreated(observed.backup):
-            await ensure_annotation(self._kube, raw, RESTORE_HISTORY, format_history(history))
+            annotations[RESTORE_HISTORY] = format_history(history)
+        await ensure_annotations(self._kube, raw, annotations)
 
     async def _update_status(self, key: Key, observed: Observation, report: BackupReport) -> None:
         new_status = build_status(observed, report)

@@ -8,7 +8,7 @@ import structlog
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
-from etcd_operator.clients.kube.metadata import ensure_annotation, ensure_finalizer
+from etcd_operator.clients.kube.metadata import ensure_annotations, ensure_finalizer
 from etcd_operator.controllers.restore import execute
 from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan import (
@@ -138,10 +138,8 @@ class EtcdRestoreController(BaseController[Memory]):
         """
         if observed.request:
             await execute.set_request(self._kube, observed, None)
-        raw = observed.raw
-        if is_finished(observed.restore):
-            raw = await ensure_annotation(self._kube, raw, FINISHED_REQUEST, observed.restore.request_id)
-        await ensure_finalizer(self._kube, raw, RESTORE_FINALIZER, wanted=False)
+        annotations = {FINISHED_REQUEST: observed.restore.request_id} if is_finished(observed.restore) else {}
+        await ensure_annotations(self._kube, observed.raw, annotations, without_finalizer=RESTORE_FINALIZER)
 
     async def _update_status(self, key: Key, observed: Observation, step: RestoreStep) -> bool:
         """Write the status if it changed, and return whether it was written."""
