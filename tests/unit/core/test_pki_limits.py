@@ -1,5 +1,6 @@
 """Tests for the limits on certificates and keys from Secrets and CertificateRequests."""
 
+import base64
 import math
 from datetime import UTC, datetime, timedelta
 
@@ -67,6 +68,15 @@ def test_key_size_limits() -> None:
 def test_rsa_key_without_primes_is_rejected() -> None:
     with pytest.raises(PKIError, match="damaged"):
         load_key(rsa_key(2**1023 + 3, 2**1023 + 5))
+
+
+def test_rsa_key_with_a_changed_modulus_is_rejected() -> None:
+    key = rsa.generate_private_key(65537, 1024)
+    modulus = key.public_key().public_numbers().n
+    der = key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+    damaged = base64.encodebytes(der.replace(modulus.to_bytes(128), (modulus + 2).to_bytes(128)))
+    with pytest.raises(PKIError, match="damaged"):
+        load_key(b"-----BEGIN PRIVATE KEY-----\n" + damaged + b"-----END PRIVATE KEY-----\n")
 
 
 @pytest.mark.parametrize("key_format", FORMATS)

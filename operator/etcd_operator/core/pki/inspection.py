@@ -244,8 +244,6 @@ def load_key(pem: bytes) -> SigningKey:
         is_supported = block[1] in (b"RSA PRIVATE KEY", b"EC PRIVATE KEY") or (
             block[1] == b"PRIVATE KEY" and _SUPPORTED_PKCS8_KEY.match(base64.b64decode(block[2]))
         )
-        # OpenSSL's validation tests both primes, which lets a tenant block the event loop for up to a second.
-        # `_is_valid_rsa_key` makes the arithmetic checks instead. Go's crypto/rsa does not test the primes either.
         key = (
             serialization.load_pem_private_key(block[0], password=None, unsafe_skip_rsa_key_validation=True)
             if is_supported
@@ -255,25 +253,27 @@ def load_key(pem: bytes) -> SigningKey:
         raise PKIError("the value is not an unencrypted PEM private key") from None
     if not isinstance(key, SigningKey):
         raise PKIError("the private key is not an RSA, ECDSA or Ed25519 key")
-    if isinstance(key, rsa.RSAPrivateKey) and key.key_size > MAX_RSA_SIGNING_BITS:
-        raise PKIError(too_large)
-    if isinstance(key, rsa.RSAPrivateKey) and not _is_valid_rsa_key(key):
-        raise PKIError("the RSA private key is damaged")
+    if isinstance(key, rsa.RSAPrivateKey):
+        if key.key_size > MAX_RSA_SIGNING_BITS:
+            raise PKIError(too_large)
+        if not _is_valid_rsa_key(key):
+            raise PKIError("the RSA private key is damaged")
     return key
 
 
 def _is_valid_rsa_key(key: rsa.RSAPrivateKey) -> bool:
-    """Check the key's numbers (RFC 8017, 3.2). Then verify a test signature, which fails if p or q is not prime."""
-    numbers = key.private_numbers()
-    p, q, d = numbers.p, numbers.q, numbers.d
-    n, e = numbers.public_numbers.n, numbers.public_numbers.e
-    if not (p > 2 and q > 2 and p * q == n and n % 2 and 2 < e <= _MAX_RSA_EXPONENT and d < n and numbers.iqmp < p):
-        return False
-    if (numbers.dmp1, numbers.dmq1, numbers.iqmp * q % p) != (d % (p - 1), d % (q - 1), 1):
-        return False
+    """Let `cryptography` check the key's numbers, and then verify a test signature.
+
+    The library's full validation also tests both primes, which Go's crypto/rsa does not. That takes 300 ms for 4096
+    bits and holds the GIL, so a tenant could block the event loop even from another thread.
+    """
     try:
-        signature = key.sign(b"", padding.PKCS1v15(), hashes.SHA256())
-        key.public_key().verify(signature, b"", padding.PKCS1v15(), hashes.SHA256())
+        numbers = key.private_numbers()
+        if numbers.public_numbers.e > _MAX_RSA_EXPONENT:
+            return False
+        checked = numbers.private_key(unsafe_skip_rsa_key_validation=True)
+        signature = checked.sign(b"", padding.PKCS1v15(), hashes.SHA256())
+        checked.public_key().verify(signature, b"", padding.PKCS1v15(), hashes.SHA256())
     except (InvalidSignature, ValueError):
         return False
     return True
