@@ -9,6 +9,7 @@ from pydantic_core import CoreSchema
 
 #: A marker. The content of an oversized free-form field is replaced with an object that has only this key, and
 #: validation then reports the field. If the key still reached a generated object, the API server would reject it.
+#: The placeholder for a whole object that is too large to parse has this key too.
 TOO_LARGE = "externaletcd.io/too-large"
 
 

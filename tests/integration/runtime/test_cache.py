@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.cache import MAX_OBJECT_BYTES
 from etcd_operator.clients.kube.caching_client import CachingKube
 from etcd_operator.clients.kube.client import Kube
@@ -143,14 +142,18 @@ async def test_own_requests_update_the_cache_before_the_watch(proxy: FaultyProxy
 async def test_hostile_resources_do_not_affect_other_objects(
     proxy: FaultyProxy, kube: Kube, namespace: str, is_listed: bool
 ) -> None:
+    hostile_names = ("labeled", "deep", "wide")
+
     async def create_clusters() -> None:
         deep = json.loads("[" * 500 + "]" * 500)
-        for name, content in {"deep": deep, "wide": [{}] * 100_000, "normal": []}.items():
-            await kube.create({**etcd_cluster(namespace, name), "spec": {"podTemplate": {"spec": {"x": content}}}})
         labeled = etcd_cluster(namespace, "labeled")
         labeled["metadata"]["labels"] = {f"l{number}": "" for number in range(OBJECT_BUDGET.max_values)}
         with pytest.raises(TooLarge):
             await kube.create(labeled)
+        for name, content in {"deep": deep, "wide": [{}] * 100_000}.items():
+            with pytest.raises(TooLarge):
+                await kube.create({**etcd_cluster(namespace, name), "spec": {"podTemplate": {"spec": {"x": content}}}})
+        await kube.create(etcd_cluster(namespace, "normal"))
 
     if is_listed:
         await create_clusters()
@@ -163,12 +166,12 @@ async def test_hostile_resources_do_not_affect_other_objects(
             return cache.is_synced(ETCDCLUSTERS, namespace) and len(await cache.names(ETCDCLUSTERS, namespace)) == 4
 
         await until(has_all, seconds=30)
-        for name, is_too_large in {"deep": True, "wide": True, "normal": False}.items():
-            cluster = EtcdCluster.model_validate(await cache.get(ETCDCLUSTERS, namespace, name))
-            assert cluster.spec.pod_template.is_too_large == is_too_large
+        assert await cache.get(ETCDCLUSTERS, namespace, "normal")
         assert client.requests == []
         assert cache.total_bytes < 10_000
-        with pytest.raises(TooLarge, match="the object labeled has more than"):
-            await cache.get(ETCDCLUSTERS, namespace, "labeled")
-    with suppress(TooLarge):
-        await kube.delete(ETCDCLUSTERS, namespace, "labeled")
+        for name in hostile_names:
+            with pytest.raises(TooLarge, match=f"the object {name} "):
+                await cache.get(ETCDCLUSTERS, namespace, name)
+    for name in hostile_names:
+        with suppress(TooLarge):
+            await kube.delete(ETCDCLUSTERS, namespace, name)

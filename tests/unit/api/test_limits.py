@@ -14,7 +14,6 @@ from etcd_operator.api.limits import (
     FreeFormLimit,
 )
 from etcd_operator.api.units import parse_quantity
-from etcd_operator.clients.kube.decoding import check_object
 from etcd_operator.core.kube.conditions import as_json
 from generate import KINDS
 from unit.api.test_crd import SCHEMAS, Schema, nodes
@@ -62,7 +61,7 @@ def test_every_string_list_and_map_has_a_bound(kind: str) -> None:
 
 
 @pytest.mark.parametrize(("kind", "path"), FREE_FORM_FIELDS)
-def test_every_free_form_field_is_limited_by_the_client_and_the_model(kind: str, path: str) -> None:
+def test_every_free_form_field_is_limited_by_the_model(kind: str, path: str) -> None:
     raw = {
         "apiVersion": "externaletcd.io/v1alpha1",
         "metadata": {},
@@ -71,14 +70,11 @@ def test_every_free_form_field_is_limited_by_the_client_and_the_model(kind: str,
     field: Any = raw
     for key in path.split(".")[1:]:
         field = field.setdefault(key, {})
-    field["x"] = [{}] * 20_000
-    checked = check_object(json.dumps(raw).encode())
-    assert not checked.problem
-    for manifest in (raw, checked.parse()):
-        parsed = MODELS[kind].model_validate(manifest).model_dump(by_alias=True, mode="json")
-        for key in path.split(".")[1:]:
-            parsed = parsed[key]
-        assert parsed == {TOO_LARGE: True}
+    field["x"] = [{}] * 10_000
+    parsed = MODELS[kind].model_validate(raw).model_dump(by_alias=True, mode="json")
+    for key in path.split(".")[1:]:
+        parsed = parsed[key]
+    assert parsed == {TOO_LARGE: True}
 
 
 @pytest.mark.parametrize("limit", [POD_TEMPLATE_LIMIT, EXTRA_OPTIONS_LIMIT, NEW_CLUSTER_SPEC_LIMIT])

@@ -11,7 +11,6 @@ import pytest
 from aiohttp import web
 
 from etcd_operator.api.base import API_VERSION
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.clients.kube import client, decoding
 from etcd_operator.clients.kube.cache import Entry, WatchCache
@@ -172,23 +171,12 @@ async def test_compressed_host_response_is_limited_after_decompression(api: Any)
 
 
 @pytest.mark.parametrize("content", [MANY_OBJECTS, DEEP_LIST], ids=["many objects", "deep"])
-def test_oversized_template_is_dropped_before_parsing(content: str) -> None:
-    raw = cluster(f'{{"members":5,"podTemplate":{{"spec":{{"x":{content}}}}},"version":"3.6.1"}}').encode()
+def test_oversized_object_is_not_parsed(content: str) -> None:
+    raw = cluster(f'{{"members":5,"podTemplate":{{"spec":{{"x":{content}}}}}}}', '"name":"a"').encode()
     with allocates_at_most(12):
-        spec = EtcdCluster.model_validate(check_object(raw).parse()).spec
-    assert (spec.members, spec.version, spec.pod_template.is_too_large) == (5, "3.6.1", True)
-
-
-def test_only_the_oversized_field_is_dropped() -> None:
-    proxy = {"podTemplate": {"metadata": {"labels": {"a": '"}'}}}}
-    raw = cluster(json.dumps({"proxy": proxy, "options": {"extra": {"x": [0] * 30_000}, "snapshotCount": 7}}, indent=1))
-    expected = {"proxy": proxy, "options": {"extra": {TOO_LARGE: True}, "snapshotCount": 7}}
-    assert check_object(raw.encode()).parse()["spec"] == expected
-
-
-def test_oversized_managed_fields_are_dropped() -> None:
-    checked = check_object(cluster("{}", f'"managedFields":{DEEP_LIST},"name":"a"').encode())
-    assert (checked.problem, checked.parse()["metadata"]) == ("", {"name": "a"})
+        checked = check_object(raw)
+        assert checked.parse() == {"metadata": {"name": "a", "labels": {}}, TOO_LARGE: True}
+    assert checked.problem
 
 
 def test_oversized_object_in_a_watch_keeps_its_identity() -> None:
@@ -234,7 +222,8 @@ async def test_large_response_is_checked_outside_the_event_loop(api: Any, monkey
 
     monkeypatch.setattr(client, "check_object", check)
     async with api(Script(text(cluster(f'{{"podTemplate":{{"spec":{{"x":{MANY_OBJECTS}}}}}}}')))) as kube:
-        await kube.get(ETCDCLUSTERS, "ns", "a")
+        with pytest.raises(TooLarge):
+            await kube.get(ETCDCLUSTERS, "ns", "a")
     assert threads
     assert threading.current_thread() not in threads
 
