@@ -26,6 +26,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, KubeError, NotFound, TooLarge
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import OWN_KINDS
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.conditions import (
     INPUT_TOO_LARGE,
@@ -45,8 +46,8 @@ log = structlog.get_logger(__name__)
 
 #: Delay before an object is read again after another writer changed it.
 CONFLICT_RETRY_SECONDS = 0.1
-#: A blocked object is retried after this fraction of the time since its status changed, up to the maximum.
-BLOCKED_BACKOFF_FACTOR, MAX_BLOCKED_POLL_SECONDS = 0.25, 120.0
+#: The seconds before a blocked object is retried, by the time since its status changed.
+BLOCKED_BACKOFF = Backoff(minimum=0.0, maximum=120.0, factor=0.25)
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,9 +309,8 @@ class BaseController(ABC, Generic[MemoryT]):
 
     def _retry_blocked(self, memory: MemoryT, min_seconds: float) -> Result:
         """Poll with a growing delay for the end of a problem that no watch reports."""
-        unchanged_seconds = self._clock.monotonic() - memory.status_changed_at
-        delay = min(max(min_seconds, BLOCKED_BACKOFF_FACTOR * unchanged_seconds), MAX_BLOCKED_POLL_SECONDS)
-        return Result(requeue_after=delay, priority=Priority.BACKGROUND)
+        delay = BLOCKED_BACKOFF.after(self._clock.monotonic() - memory.status_changed_at)
+        return Result(requeue_after=max(delay, min_seconds), priority=Priority.BACKGROUND)
 
     async def _write_status(
         self,

@@ -22,11 +22,12 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.fairness import FairShare
 from etcd_operator.runtime.controller import Key, Priority, Result
 
-INITIAL_BACKOFF_SECONDS = 0.2
-MAX_BACKOFF_SECONDS = 60.0
+#: The seconds before a failed run is retried.
+FAILURE_BACKOFF = Backoff(minimum=0.2, maximum=60.0)
 MAX_BACKOFF_WITH_EVENT_SECONDS = 1.0
 #: A key counts as slow if its last run took longer than this. A cluster with an unresponsive member exceeds it,
 #: because the member is probed twice for 1.5 s.
@@ -76,7 +77,8 @@ class _Entry:
     run: Run | None = None
     started_at: float = 0.0
     timer: asyncio.TimerHandle | None = None
-    failures: int = 0
+    #: The last delay after a failed run, without jitter. Zero after a successful run.
+    backoff_seconds: float = 0.0
     #: Earliest clock time of the next run, even if an event arrives.
     not_before: float = 0.0
     slow: bool = False
@@ -209,7 +211,7 @@ class WorkQueue:
         self._lane_shares[priority].charge(lane, cpu_seconds)
 
     def _requeue(self, key: Key, entry: _Entry, result: Result) -> None:
-        entry.failures = 0
+        entry.backoff_seconds = 0.0
         entry.not_before = 0.0
         entry.priority = max(entry.priority, result.priority)
         entry.event_priority = Priority.URGENT if result.are_events_urgent else Priority.NORMAL
@@ -221,10 +223,8 @@ class WorkQueue:
             del self._entries[key]
 
     def _back_off(self, key: Key, entry: _Entry, failed: Run) -> None:
-        entry.failures += 1
-        # The exponent is bounded, as 2.0 ** 1100 raises OverflowError.
-        max_backoff = min(MAX_BACKOFF_SECONDS, INITIAL_BACKOFF_SECONDS * 2.0 ** min(entry.failures - 1, 20))
-        backoff = max_backoff * (0.5 + 0.5 * self._jitter())
+        entry.backoff_seconds = FAILURE_BACKOFF.after(entry.backoff_seconds)
+        backoff = entry.backoff_seconds * (0.5 + 0.5 * self._jitter())
         with_event = min(backoff, MAX_BACKOFF_WITH_EVENT_SECONDS)
         entry.not_before = self._clock.time() + with_event
         wait = with_event if entry.changed else backoff

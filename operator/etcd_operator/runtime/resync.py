@@ -16,6 +16,7 @@ import structlog
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import OWN_KINDS
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.dispatcher import Dispatcher
 
@@ -25,8 +26,8 @@ MAX_DEBOUNCE_SECONDS = 5.0
 #: How long a resync waits for the watches to finish listing. Until a kind is listed, the cache cannot serve it, so
 #: every reconcile would read that kind from the API server.
 LIST_WAIT_SECONDS = 60.0
-#: Initial and maximum delay before a failed list is retried.
-RETRY_BACKOFF_SECONDS = (0.5, 30.0)
+#: The seconds before a failed list is retried.
+RETRY_BACKOFF = Backoff(minimum=0.5, maximum=30.0)
 
 #: A kind and the namespace, or `None` for all.
 ListScope = tuple[str, str | None]
@@ -71,12 +72,12 @@ class Resync:
 
     async def _retry_until(self, deadline: float, failed: Sequence[ListScope]) -> None:
         """Retry the failed lists until the next resync is requested or due."""
-        retry = RETRY_BACKOFF_SECONDS[0]
+        retry = RETRY_BACKOFF.minimum
         while not self._requested.is_set() and (remaining := deadline - monotonic()) > 0:
             await self._wait_for_request(min(remaining, retry * random.uniform(0.5, 1.0)) if failed else remaining)
             if failed and not self._requested.is_set():
                 failed = list(await self._list_and_enqueue(failed, is_periodic=False))
-                retry = min(2 * retry, RETRY_BACKOFF_SECONDS[1])
+                retry = RETRY_BACKOFF.after(retry)
 
     async def _wait_for_request(self, seconds: float) -> None:
         with contextlib.suppress(TimeoutError):

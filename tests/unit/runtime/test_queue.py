@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from etcd_operator.controllers.cluster.observe.members import MEMBER_REQUEST_TIMEOUT_SECONDS
 from etcd_operator.runtime.controller import Key, Priority, Result
-from etcd_operator.runtime.queue import INITIAL_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS, SLOW_RUN_SECONDS, WorkQueue
+from etcd_operator.runtime.queue import FAILURE_BACKOFF, SLOW_RUN_SECONDS, WorkQueue
 
 A = Key("EtcdCluster", "ns", "a")
 B = Key("EtcdCluster", "ns", "b")
@@ -127,7 +127,7 @@ def test_failures_back_off_exponentially_up_to_a_limit() -> None:
             runs.clock.advance(0.01)
         waits.append(runs.clock.time() - since)
     assert waits[:4] == pytest.approx([0.2, 0.4, 0.8, 1.6], abs=0.02)
-    assert waits[-2:] == pytest.approx([MAX_BACKOFF_SECONDS] * 2, abs=0.02)
+    assert waits[-2:] == pytest.approx([FAILURE_BACKOFF.maximum] * 2, abs=0.02)
 
 
 def test_backoff_does_not_overflow() -> None:
@@ -135,7 +135,7 @@ def test_backoff_does_not_overflow() -> None:
     runs.queue.add(A)
     for _ in range(1200):
         runs.fail(A)
-        runs.clock.advance(MAX_BACKOFF_SECONDS + 1)
+        runs.clock.advance(FAILURE_BACKOFF.maximum + 1)
     assert len(runs.started) == 1201
 
 
@@ -143,7 +143,7 @@ def test_backoff_has_jitter_but_never_less_than_half() -> None:
     runs = Runs(jitter=0.0)
     runs.queue.add(A)
     runs.fail(A)
-    runs.clock.advance(INITIAL_BACKOFF_SECONDS / 2 - 0.01)
+    runs.clock.advance(FAILURE_BACKOFF.minimum / 2 - 0.01)
     assert len(runs.started) == 1
     runs.clock.advance(0.02)
     assert len(runs.started) == 2
@@ -166,7 +166,7 @@ def test_event_shortens_backoff_to_one_second() -> None:
     runs.queue.add(A)
     for _ in range(9):
         runs.fail(A)
-        runs.clock.advance(MAX_BACKOFF_SECONDS + 1)
+        runs.clock.advance(FAILURE_BACKOFF.maximum + 1)
     runs.fail(A)
     count = len(runs.started)
     for _ in range(100):
@@ -182,12 +182,12 @@ def test_success_resets_backoff() -> None:
     runs.queue.add(A)
     for _ in range(8):
         runs.fail(A)
-        runs.clock.advance(MAX_BACKOFF_SECONDS + 1)
+        runs.clock.advance(FAILURE_BACKOFF.maximum + 1)
     runs.succeed(A)
     runs.queue.add(A)
     count = len(runs.started)
     runs.fail(A)
-    runs.clock.advance(INITIAL_BACKOFF_SECONDS + 0.01)
+    runs.clock.advance(FAILURE_BACKOFF.minimum + 0.01)
     assert len(runs.started) == count + 1
 
 
@@ -383,11 +383,11 @@ def test_failed_run_keeps_its_priority() -> None:
     queue.add(A)
     queue.finish(start_next(queue), Result(requeue_after=0, priority=Priority.URGENT))
     queue.finish(start_next(queue), None)
-    clock.advance(INITIAL_BACKOFF_SECONDS + 3)
+    clock.advance(FAILURE_BACKOFF.minimum + 3)
     run = queue.pop()
     assert run is not None
     assert run.priority is Priority.URGENT
-    assert run.waited_seconds == pytest.approx(3, abs=INITIAL_BACKOFF_SECONDS)
+    assert run.waited_seconds == pytest.approx(3, abs=FAILURE_BACKOFF.minimum)
 
 
 RESULTS = st.builds(
@@ -453,7 +453,7 @@ class QueueMachine(RuleBasedStateMachine):
             for key in list(self.running):
                 self.running.pop(key)
                 self.queue.finish(key, Result())
-            self.clock.advance(MAX_BACKOFF_SECONDS + 1)
+            self.clock.advance(FAILURE_BACKOFF.maximum + 1)
             if not self.running:
                 break
         assert not self.unseen

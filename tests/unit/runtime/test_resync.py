@@ -12,6 +12,7 @@ from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import Resource
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.runtime import resync
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.dispatcher import Dispatcher
@@ -60,7 +61,7 @@ def running(api: ApiServer, queue: Queue) -> Iterator[Resync]:
 async def test_forbidden_namespace_is_retried_without_blocking_others(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(resync, "RETRY_BACKOFF_SECONDS", (0.01, 0.02))
+    monkeypatch.setattr(resync, "RETRY_BACKOFF", Backoff(minimum=0.01, maximum=0.02))
     api, queue = ApiServer(), Queue()
     with structlog.testing.capture_logs() as lines, running(api, queue):
         assert await asyncio.wait_for(queue.added.get(), 5) == Key("EtcdCluster", "open", "a")
@@ -75,7 +76,7 @@ async def test_forbidden_namespace_is_retried_without_blocking_others(
 async def test_requested_resync_does_not_wait_for_failing_list(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(resync, "RETRY_BACKOFF_SECONDS", (60.0, 60.0))
+    monkeypatch.setattr(resync, "RETRY_BACKOFF", Backoff(minimum=60.0, maximum=60.0))
     monkeypatch.setattr(resync, "DEBOUNCE_SECONDS", 0.01)
     queue = Queue()
     with running(ApiServer(), queue) as resyncer:

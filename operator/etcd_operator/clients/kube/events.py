@@ -17,12 +17,13 @@ import structlog
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.fairness import RoundRobin
 from etcd_operator.core.kube.names import MANAGER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 
-#: Bounds of the interval in which the same (object, reason, message) is suppressed.
-MIN_DEDUP_SECONDS, MAX_DEDUP_SECONDS = 10.0, 600.0
+#: The seconds for which the same (object, reason, message) is suppressed.
+DEDUP_BACKOFF = Backoff(minimum=10.0, maximum=600.0)
 #: How many events are remembered to detect duplicates. At this limit, the oldest is forgotten.
 MAX_RECENT_EVENTS = 4096
 #: At this limit, the namespace with the most queued events loses its oldest one.
@@ -76,8 +77,8 @@ class EventRecorder:
         last, pause = self._recent.get(key, (now, 0.0))
         if now - last < pause:
             return True
-        is_repeat = key in self._recent and now - last < MAX_DEDUP_SECONDS
-        self._recent[key] = (now, min(2 * pause, MAX_DEDUP_SECONDS) if is_repeat else MIN_DEDUP_SECONDS)
+        is_repeat = now - last < DEDUP_BACKOFF.maximum
+        self._recent[key] = (now, DEDUP_BACKOFF.after(pause if is_repeat else 0.0))
         self._recent.move_to_end(key)
         if len(self._recent) > MAX_RECENT_EVENTS:
             self._recent.popitem(last=False)

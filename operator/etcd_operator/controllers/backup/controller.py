@@ -21,6 +21,7 @@ from etcd_operator.controllers.backup.status import (
     evaluate_backup,
     refresh_finished_status,
 )
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restore_history import cluster_id_entries, format_history
@@ -40,10 +41,10 @@ from etcd_operator.runtime.controller import BaseController, Context, Key, Memor
 
 #: The initial poll interval while the backup is blocked by a problem that no watch reports. It grows over time.
 BLOCKED_POLL_SECONDS = 10.0
-#: A running Job is polled at a fraction of its age, within these bounds. A watch reports its completion.
-MIN_POLL_SECONDS, MAX_POLL_SECONDS, POLL_AGE_FRACTION = 2.0, 15.0, 0.1
-#: Replaces MAX_POLL_SECONDS while the Job waits for a pod, because no watch reports the Events that explain the wait.
-POD_START_POLL_SECONDS = 5.0
+#: The seconds between polls of a running Job, by its age. A watch reports its completion.
+JOB_POLL_BACKOFF = Backoff(minimum=2.0, maximum=15.0, factor=0.1)
+#: Applies while the Job waits for a pod, because no watch reports the Events that explain the wait.
+POD_START_POLL_BACKOFF = Backoff(minimum=2.0, maximum=5.0, factor=0.1)
 
 
 class EtcdBackupController(BaseController[Memory]):
@@ -101,7 +102,7 @@ class EtcdBackupController(BaseController[Memory]):
         elif observed.job_end.type == "Complete" and observed.result is None:
             # The pod was deleted before its result was read. A new Job finds the stored backup and reports it again.
             await self._kube.delete(JOBS, key.namespace, observed.job.name, propagation="Background")
-            return Result(requeue_after=MIN_POLL_SECONDS)
+            return Result(requeue_after=JOB_POLL_BACKOFF.minimum)
         if problem is not None:
             self._set_dependencies(memory, Key("EtcdCluster", key.namespace, observed.backup.spec.cluster_ref.name))
         report = evaluate_backup(observed, problem)
@@ -176,5 +177,5 @@ class EtcdBackupController(BaseController[Memory]):
 def _poll_delay(observed: Observation) -> float:
     """Return the seconds until the next progress poll of a running Job."""
     started_at = observed.job.created_at if observed.job else observed.at
-    maximum = POD_START_POLL_SECONDS if observed.is_waiting_for_pod else MAX_POLL_SECONDS
-    return min(max(POLL_AGE_FRACTION * (observed.at - started_at).total_seconds(), MIN_POLL_SECONDS), maximum)
+    backoff = POD_START_POLL_BACKOFF if observed.is_waiting_for_pod else JOB_POLL_BACKOFF
+    return backoff.after((observed.at - started_at).total_seconds())

@@ -15,6 +15,7 @@ from etcd_operator.controllers.backup.network_policy import JobPolicies
 from etcd_operator.controllers.backup.observe import Observer
 from etcd_operator.controllers.backup.resources import build_remove_job
 from etcd_operator.controllers.backup.state import Observation
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.backup.identity import owns_stored_backup
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.kube.names import OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER
@@ -24,8 +25,8 @@ from etcd_operator.core.problem import sentences
 JOB_POLL_SECONDS, BLOCKED_DELETE_POLL_SECONDS = 2.0, 30.0
 #: Poll interval while the Job's pod is rejected, cannot start or has failed.
 BLOCKED_POD_POLL_SECONDS = 10.0
-#: A failed Job is retried after half of the time that the deletion has taken so far, within these bounds.
-MIN_RETRY_DELAY, MAX_RETRY_DELAY = timedelta(seconds=BLOCKED_DELETE_POLL_SECONDS), timedelta(minutes=30)
+#: The delay before a failed Job is retried, by the time that the deletion has taken so far.
+JOB_RETRY_BACKOFF = Backoff(minimum=timedelta(seconds=30), maximum=timedelta(minutes=30), factor=0.5)
 _RETAIN_HINT = "To delete only the EtcdBackup, set spec.deletionPolicy to Retain."
 
 
@@ -125,4 +126,4 @@ def _retry_time(observed: Observation) -> datetime:
     failed_at = job.plausible_time(observed.job_end.changed_at, observed.at) if job else observed.at
     deleted_at = observed.backup.metadata.deletion_timestamp
     elapsed = failed_at - deleted_at if deleted_at else timedelta()
-    return failed_at + min(max(elapsed / 2, MIN_RETRY_DELAY), MAX_RETRY_DELAY)
+    return failed_at + JOB_RETRY_BACKOFF.after(elapsed)

@@ -19,20 +19,13 @@ from etcd_operator.controllers.migration.plan.steps import Patch, Plan
 from etcd_operator.controllers.migration.resources import attempt_name
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.controllers.migration.status import build_status, status_events
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import sentences
-from etcd_operator.runtime.controller import (
-    BLOCKED_BACKOFF_FACTOR,
-    BaseController,
-    Context,
-    Key,
-    Memory,
-    Priority,
-    Result,
-)
+from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 
 log = structlog.get_logger(__name__)
 
@@ -43,8 +36,8 @@ PREFLIGHT_POLL_SECONDS = 10.0
 STEP_RETRY_SECONDS = 0.5
 #: An abort reports a step that has been failing for this long.
 FAILURE_GRACE_SECONDS = 10.0
-#: An abort that has a problem polls less often while its status does not change, up to this interval.
-MAX_ABORT_POLL_SECONDS = 10.0
+#: An abort that has a problem polls less often while its status does not change.
+ABORT_POLL_BACKOFF = Backoff(minimum=CUTOVER_POLL_SECONDS, maximum=10.0, factor=0.25)
 
 
 @dataclass(kw_only=True, slots=True)
@@ -144,8 +137,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         if status.phase in ACTIVE_PHASES:
             # Clients may be unable to write during these phases, so this reconcile must not wait behind other work.
             if delay is None and status.phase == "Aborting" and plan.problem:
-                backoff = BLOCKED_BACKOFF_FACTOR * (self._clock.monotonic() - memory.status_changed_at)
-                delay = min(max(backoff, CUTOVER_POLL_SECONDS), MAX_ABORT_POLL_SECONDS)
+                delay = ABORT_POLL_BACKOFF.after(self._clock.monotonic() - memory.status_changed_at)
             elif delay is None:
                 delay = STEP_RETRY_SECONDS if has_errors else CUTOVER_POLL_SECONDS
             return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)

@@ -13,12 +13,13 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.observation import Objects, ObjectsByName
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.kube.warning_events import WarningEvent
 
-#: Bounds of the interval between two reads for one object. Within these bounds, the interval equals the time for which
-#: the object has been waiting. Most pods start before the first read is due, and so cause no request.
-MIN_READ_INTERVAL_SECONDS, MAX_READ_INTERVAL_SECONDS = 5.0, 30.0
+#: The seconds between two reads for one object, by the time for which the object has been waiting. Most pods start
+#: before the first read is due, and so cause no request.
+READ_BACKOFF = Backoff(minimum=5.0, maximum=30.0, factor=1.0)
 #: Each object costs one request, and anyone in the namespace can give a pod the cluster's label.
 MAX_AFFECTED_OBJECTS = 32
 
@@ -64,10 +65,10 @@ async def read_warning_events(
         since = newest_pod_time if item is stateful_set else item.condition("Ready").changed_at
         known = previous.get(item.uid)
         if known is None or known.since != since:
-            known = ObjectWarnings(since=since, first_seen_at=now, next_read_at=now + MIN_READ_INTERVAL_SECONDS)
+            known = ObjectWarnings(since=since, first_seen_at=now, next_read_at=now + READ_BACKOFF.minimum)
         if not refresh and now < known.next_read_at:
             return known
-        interval = min(max(now - known.first_seen_at, MIN_READ_INTERVAL_SECONDS), MAX_READ_INTERVAL_SECONDS)
+        interval = READ_BACKOFF.after(now - known.first_seen_at)
         events = tuple(await list_warnings(kube, namespace, item, since))
         return replace(known, next_read_at=now + interval, events=events)
 

@@ -38,6 +38,7 @@ from etcd_operator.controllers.migration.plan.steps import (
 )
 from etcd_operator.controllers.migration.resources import lift_connection, record_name
 from etcd_operator.controllers.migration.state import Observation, has_other_alarm, may_be_fenced
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
@@ -50,9 +51,9 @@ from etcd_operator.core.migration.protocol import LiftTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: A new lift pod starts while the previous ones fail, or while the copy pod could still set the fence. The interval is
-#: half of the time since the first one, within these bounds.
-MIN_LIFT_INTERVAL, MAX_LIFT_INTERVAL = timedelta(seconds=10), timedelta(minutes=2)
+#: A new lift pod starts while the previous ones fail, or while the copy pod could still set the fence. The interval
+#: grows with the time since the first one.
+LIFT_BACKOFF = Backoff(minimum=timedelta(seconds=10), maximum=timedelta(minutes=2), factor=0.5)
 #: How long the abort can delay the deletion of the namespace. The fence record remains after that.
 NAMESPACE_DELETION_TIMEOUT = timedelta(minutes=2)
 #: An unfinished lift pod is replaced at this age, because its node may have failed.
@@ -162,8 +163,8 @@ def _has_any_succeeded(pods: list[Pod]) -> bool:
 
 
 def _lift_interval(pods: list[Pod]) -> timedelta:
-    minimum = MIN_LIFT_INTERVAL if has_finished(pods[-1]) else LIFT_TIMEOUT
-    return min(max((pods[-1].created_at - pods[0].created_at) / 2, minimum), MAX_LIFT_INTERVAL)
+    interval = LIFT_BACKOFF.after(pods[-1].created_at - pods[0].created_at)
+    return interval if has_finished(pods[-1]) else max(interval, LIFT_TIMEOUT)
 
 
 def _lift_without_pod(observed: Observation) -> Plan:

@@ -27,6 +27,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
 from etcd_operator.controllers.migration.plan.steps import Plan, Step, enter
 from etcd_operator.controllers.migration.resources import source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import settings_digest
@@ -40,9 +41,9 @@ from etcd_operator.core.migration.protocol import CheckReason, CheckResult, Chec
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
 
-#: A check reads every key name, so a successful one is repeated only at the maximum interval. A failed one is repeated
-#: after a quarter of the time for which the migration has been blocked, within these bounds.
-MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL = timedelta(seconds=30), timedelta(minutes=30)
+#: A check reads every key name, so a successful one is repeated only at the maximum interval. After a failed one, the
+#: interval grows with the time for which the migration has been blocked.
+CHECK_BACKOFF = Backoff(minimum=timedelta(seconds=30), maximum=timedelta(minutes=30), factor=0.25)
 #: An older request for a cutover is aborted, so that the downtime does not start unattended when the operator returns.
 MAX_REQUEST_AGE = timedelta(minutes=5)
 #: The length of an attempt's ID, which must fit into the name of an EtcdRestore.
@@ -153,7 +154,7 @@ def run_checks(observed: Observation) -> Preflight:
     task_id = _check_task_id(observed, task)
     pods = active_pods(observed, Purpose.MIGRATION_CHECK, task_id)
     finished = [pod for pod in pods if has_finished(pod)][-1:]
-    running = [pod for pod in pods if not has_finished(pod) and pod.age(observed.at) < MAX_CHECK_INTERVAL][-1:]
+    running = [pod for pod in pods if not has_finished(pod) and pod.age(observed.at) < CHECK_BACKOFF.maximum][-1:]
     preflight = _evaluate_check(observed, finished[0]) if finished else Preflight()
     steps = delete_pods(observed, keep=(*finished, *running))
     if running and (problem := find_start_problem(observed, running[0])):
@@ -199,11 +200,11 @@ def _check_task_id(observed: Observation, task: CheckTask) -> str:
 def _is_due(observed: Observation, pod: Pod, preflight: Preflight) -> bool:
     if observed.status.phase == "Preparing":
         return False
-    interval = MAX_CHECK_INTERVAL
+    interval = CHECK_BACKOFF.maximum
     if preflight.blockers:
         passed = find_condition(observed.status.conditions, "PreflightPassed")
         blocked_for = observed.at - passed.last_transition_time if passed and passed.status == "False" else timedelta()
-        interval = min(max(blocked_for / 4, MIN_CHECK_INTERVAL), MAX_CHECK_INTERVAL)
+        interval = CHECK_BACKOFF.after(blocked_for)
     return pod.age(observed.at) >= interval
 
 

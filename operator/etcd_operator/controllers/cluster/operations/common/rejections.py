@@ -10,10 +10,10 @@ from typing import NamedTuple, assert_never
 
 from etcd_operator.controllers.cluster.operations.common import steps
 from etcd_operator.controllers.cluster.resources.secrets import ca_secret_name
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.problem import Problem
 
-FIRST_RETRY_SECONDS = 2.0
-MAX_RETRY_SECONDS = 30.0
+RETRY_BACKOFF = Backoff(minimum=2.0, maximum=30.0)
 #: How long a possibly transient error, such as a 500, must persist before it counts as a rejection.
 TRANSIENT_SECONDS = 5.0
 #: The same limit for errors from etcd, which routinely refuses membership changes for 5 s after any voter connects.
@@ -63,14 +63,13 @@ class FailedWrites:
     def record(self, write: Write, problem: Problem, *, grace_seconds: float, started_at: float, now: float) -> bool:
         """Record a failed attempt, and return whether it is a rejection: a failure that lasted `grace_seconds`."""
         previous = self._failures.get(write)
-        if previous and not previous.backoff_seconds and started_at - previous.retry_at > MAX_RETRY_SECONDS:
+        if previous and not previous.backoff_seconds and started_at - previous.retry_at > RETRY_BACKOFF.maximum:
             previous = None  # An isolated failure long ago says nothing about this one.
         first_attempt_at = previous.first_attempt_at if previous else started_at
         backoff = 0.0
         delay = 0.0
         if (previous and previous.backoff_seconds) or now - first_attempt_at >= grace_seconds:
-            doubled = 2 * previous.backoff_seconds if previous else 0.0
-            backoff = min(max(doubled, FIRST_RETRY_SECONDS), MAX_RETRY_SECONDS)
+            backoff = RETRY_BACKOFF.after(previous.backoff_seconds if previous else 0.0)
             delay = max(backoff, SLOW_FAILURE_FACTOR * (now - started_at))
         self._failures[write] = _Failure(
             problem=problem, first_attempt_at=first_attempt_at, retry_at=now + delay, backoff_seconds=backoff

@@ -22,6 +22,7 @@ from etcd_operator.controllers.cluster.state.ownership import is_copy
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.proxies import should_route_through_proxy
 from etcd_operator.controllers.cluster.state.records.cluster import is_leftover, is_superseded, volume_records
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import is_satisfied
@@ -30,8 +31,8 @@ from etcd_operator.core.kube.timestamps import timestamp, timestamp_or
 from etcd_operator.core.kube.views import KubeObject, Workload
 from etcd_operator.core.problem import sentences
 
-#: How long pods may be missing before the StatefulSet is resynced, and the longest interval between two resyncs.
-MIN_STATEFUL_SET_RESYNC_DELAY, MAX_STATEFUL_SET_RESYNC_DELAY = timedelta(seconds=3), timedelta(minutes=1)
+#: The delay before the StatefulSet is resynced, by the time for which pods have been missing.
+RESYNC_BACKOFF = Backoff(minimum=timedelta(seconds=3), maximum=timedelta(minutes=1), factor=0.5)
 
 
 def stop_copied_workloads(state: ClusterState) -> Plan | None:
@@ -264,9 +265,7 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
         return None
     resynced_at = live.annotations.get(n.SYNC_REQUESTED_AT)
     last = max(since, timestamp_or(resynced_at, since))
-    if state.observed.at - last < min(
-        max((last - since) / 2, MIN_STATEFUL_SET_RESYNC_DELAY), MAX_STATEFUL_SET_RESYNC_DELAY
-    ):
+    if state.observed.at - last < RESYNC_BACKOFF.after(last - since):
         return None
     reason = f"The StatefulSet has not created a pod for {', '.join(missing)}."
     step = Annotate.of(live, reason, annotations={n.SYNC_REQUESTED_AT: timestamp(state.observed.at)})
