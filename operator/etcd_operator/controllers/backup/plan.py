@@ -3,8 +3,6 @@
 Except for an invalid recipient, no problem is permanent: the backup starts as soon as the cause is fixed.
 """
 
-from datetime import timedelta
-
 from etcd_operator.controllers.backup.resources import job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
@@ -13,14 +11,10 @@ from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.helper.settings import has_outdated_settings, helper_problems
-from etcd_operator.core.helper.status import Pending, describe_start_problem, helper_status
+from etcd_operator.core.helper.status import describe_start_problem, helper_status
 from etcd_operator.core.kube.names import BACKUP_ID
 from etcd_operator.core.problem import Problem, sentences
 
-#: Time for a pod to mount its volumes and pull its image before the status suggests `kubectl describe`.
-POD_START_GRACE_PERIOD = timedelta(seconds=60)
-#: A younger pod does not count as unschedulable, because it may just be waiting for its claim to be bound.
-SCHEDULING_GRACE_PERIOD = timedelta(seconds=5)
 _SETTINGS_HINT = (
     "To change the pod, set spec.helpers in the EtcdCluster, or spec.resources and spec.podTemplate in the EtcdBackup."
 )
@@ -107,14 +101,9 @@ def find_pod_problem(observed: Observation) -> Problem | None:
             return None
         message = sentences(f"Job {event.name} cannot create its pod: {event.message}", _SETTINGS_HINT)
         return Problem(reason=BackupReason.POD_REJECTED, message=message)
-    status = helper_status(pod)
-    if isinstance(status, Failed):
+    if isinstance(helper_status(pod), Failed):
         return None  # The pod has already failed, and is about to end.
-    if pod.condition("PodScheduled").status == "False" and pod.age(observed.at) <= SCHEDULING_GRACE_PERIOD:
-        return None
     message = describe_start_problem(pod, observed.warnings, observed.at)
-    if not message and isinstance(status, Pending) and pod.age(observed.at) > POD_START_GRACE_PERIOD:
-        message = f"The pod has not started. To see the cause, run `kubectl describe pod {pod.name}`."
     return Problem(reason=BackupReason.POD_PENDING, message=message) if message else None
 
 

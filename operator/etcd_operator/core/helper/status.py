@@ -6,7 +6,7 @@ about the task. These functions use the statuses of the operator's containers in
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded, parse_result
 from etcd_operator.core.kube.names import TASK_CONTAINERS
@@ -14,6 +14,8 @@ from etcd_operator.core.kube.views import ContainerState, ContainerStatus, Pod
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent, find_pod_warning
 from etcd_operator.core.problem import sentences
 
+#: How long a pod may take to mount its volumes and pull its image before the status refers the user to its events.
+START_TIMEOUT = timedelta(seconds=60)
 #: A limit is needed, because users can edit the annotation that lists the containers.
 _MAX_TASK_CONTAINERS = 16
 _MAX_LOG_LINE_CHARS = 500
@@ -86,20 +88,37 @@ def has_sidecars(pod: Pod) -> bool:
     return len(_blocking_containers(pod)) < len(pod.containers)
 
 
-def describe_start_problem(pod: Pod, events: Iterable[WarningEvent], now: datetime) -> str:
-    """Return why the pod makes no progress, or "" if no cause is known.
+def describe_start_problem(
+    pod: Pod, events: Iterable[WarningEvent], now: datetime, *, is_node_unreachable: bool = False
+) -> str:
+    """Return why the pod makes no progress, or "" while it starts or runs normally.
 
     Args:
         events: Warning events, newest first. Only they report problems with volumes and the pod's network.
     """
+    if cause := _reported_cause(pod, events, now):
+        return cause
+    if is_node_unreachable:
+        return "The node is unreachable."
+    if isinstance(helper_status(pod), Pending) and pod.age(now) > START_TIMEOUT:
+        return f"The pod has not started. Run `kubectl describe pod {pod.name}` to find the cause."
+    return ""
+
+
+def _reported_cause(pod: Pod, events: Iterable[WarningEvent], now: datetime) -> str:
     status = helper_status(pod)
     if isinstance(status, Succeeded):
         return ""
-    if isinstance(status, Pending) and not status.message and pod.age(now) > WARNING_GRACE_PERIOD:
-        # A current scheduling problem would appear in `status.message`, so a FailedScheduling event is out of date.
-        event = find_pod_warning((event for event in events if event.reason != "FailedScheduling"), pod.name)
-        return sentences(f"The pod cannot start ({event.reason}): {event.message}") if event else ""
-    return status.message
+    if not isinstance(status, Pending):
+        return status.message
+    if pod.age(now) <= WARNING_GRACE_PERIOD:
+        # A new pod is unschedulable until its claim is bound.
+        return "" if pod.condition("PodScheduled").status == "False" else status.message
+    if status.message:
+        return status.message
+    # A current scheduling problem would appear in `status.message`, so a FailedScheduling event is out of date.
+    event = find_pod_warning((event for event in events if event.reason != "FailedScheduling"), pod.name)
+    return sentences(f"The pod cannot start ({event.reason}): {event.message}") if event else ""
 
 
 def _task_exit(pod: Pod) -> ContainerState | None:

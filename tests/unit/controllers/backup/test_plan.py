@@ -335,7 +335,10 @@ def test_container_waiting_reason_is_reported() -> None:
 def test_slow_container_creation_suggests_kubectl_describe() -> None:
     """Kubernetes reports causes such as a volume attached to another node only in events."""
     waiting = pod("Pending", containerStatuses=[save_container_status({"waiting": {"reason": "ContainerCreating"}})])
-    for created, expected_message in (("11:59:40", STARTING), ("11:58:00", "run `kubectl describe pod p`.")):
+    for created, expected_message in (
+        ("11:59:40", STARTING),
+        ("11:58:00", "Run `kubectl describe pod p` to find the cause."),
+    ):
         waiting["metadata"]["creationTimestamp"] = f"2026-12-01T{created}Z"
         assert evaluate_backup(backup_observation(job=job(), pods=(waiting,)), None).message.endswith(expected_message)
 

@@ -25,7 +25,6 @@ from etcd_operator.core.kube.compare import digest, with_hash
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import DIGEST
 from etcd_operator.core.kube.views import Pod
-from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD
 from etcd_operator.core.migration.protocol import CheckReason, MigrationTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
@@ -80,8 +79,8 @@ def abort_reason(failure: Failed, default: str) -> str:
 
 
 def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
-    """Return why an unfinished pod does not start. A new pod gets a grace period, in which its volume can be bound."""
-    if has_finished(pod) or pod.age(observed.at) <= WARNING_GRACE_PERIOD:
+    """Return why an unfinished pod does not start."""
+    if has_finished(pod):
         return None
     cause = describe_start_problem(pod, observed.pod_warnings, observed.at)
     if not cause:

@@ -4,31 +4,24 @@
 """
 
 from collections.abc import Mapping
-from datetime import timedelta
 from typing import Any
 
 from etcd_operator.controllers.cluster.operations.common.volume_pod import LOG_READER_CONTAINER
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.protocol import Succeeded
-from etcd_operator.core.helper.status import Pending, describe_start_problem, helper_status
+from etcd_operator.core.helper.status import describe_start_problem, helper_status
 from etcd_operator.core.kube.views import Pod
 
 #: Term and index of a member's last log entry. Raft compares logs by these values.
 LogPosition = tuple[int, int]
 UNKNOWN_LOG_POSITION: LogPosition = (0, 0)
-#: How long a pod may take to mount its volumes and pull its image before the status refers the user to its events.
-HELPER_START_TIMEOUT = timedelta(seconds=60)
 
 
 def diagnose_helper_pod(state: ClusterState, member: str, pod: Pod) -> str | None:
     """Return why a helper pod on the member's volume makes no progress, or `None` if no problem is known."""
-    if problem := describe_start_problem(pod, state.observed.warning_events, state.observed.at):
-        return problem
-    if state.observed.placement_of(member).is_unavailable:
-        return "The node is unreachable."
-    if isinstance(helper_status(pod), Pending) and pod.age(state.observed.at) > HELPER_START_TIMEOUT:
-        return f"The pod has not started. Run `kubectl describe pod {pod.name}` to find the cause."
-    return None
+    observed = state.observed
+    is_unreachable = observed.placement_of(member).is_unavailable
+    return describe_start_problem(pod, observed.warning_events, observed.at, is_node_unreachable=is_unreachable) or None
 
 
 def find_relay_pod(state: ClusterState) -> Pod | None:
