@@ -138,6 +138,7 @@ nav:
           - reference/metrics.md
           - reference/permissions.md
       - Behavior:
+          - reference/gates.md
           - reference/objects.md
           - reference/ip-families.md
           - reference/pod-settings.md

@@ -13,6 +13,7 @@ from functools import lru_cache
 from typing import Any, get_args
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
@@ -128,7 +129,7 @@ def uninitialized(*, members: int = 3, **spec: Any) -> Observation:
 
 
 def make_state(observed: Observation) -> ClusterState:
-    return ClusterState.of(observed)
+    return derive_state(observed)
 
 
 # --- modifiers --------------------------------------------------------------------------------------------------------

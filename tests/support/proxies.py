@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.resources.proxy import (
     members_service,
@@ -10,7 +11,6 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_secret,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service
-from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import proxy_config_map_with_source
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.compare import with_hash
@@ -30,7 +30,7 @@ FIELD_BY_KIND = {
 def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Observation:
     """Build a cluster in steady state with two proxy pods, of which `ready` are ready."""
     observed = observation(proxy={"enabled": True, **proxy})
-    desired = ClusterState.of(observed).desired
+    desired = derive_state(observed).desired
     manifests = (
         proxy_secret(desired, LOGIN),
         proxy_config_map_with_source(desired),
@@ -50,7 +50,7 @@ def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Obse
 
 def with_proxy_config(observed: Observation) -> Observation:
     """Update the proxy ConfigMap, which is the first proxy object to be written after any spec change."""
-    config = proxy_config_map_with_source(ClusterState.of(observed).desired)
+    config = proxy_config_map_with_source(derive_state(observed).desired)
     assert config is not None
     return with_object(observed, "config_maps", live(with_hash(config)))
 

@@ -6,7 +6,7 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
 from etcd_operator.controllers.cluster.operations.findings import collect_findings
-from etcd_operator.controllers.cluster.operations.order import plan
+from etcd_operator.controllers.cluster.operations.order import derive_state, plan
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -20,7 +20,7 @@ def status_for(state: ClusterState, outcome: Outcome | None = None, turn: Turn |
 
 def with_reported_status(observed: Observation) -> Observation:
     """Store the status that a reconcile of this observation would write."""
-    status = status_for(ClusterState.of(observed))
+    status = status_for(derive_state(observed))
     return replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
 
 

@@ -3,7 +3,7 @@
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
-from devtools.docs import api, cli, configuration, metrics
+from devtools.docs import api, cli, configuration, gates, metrics
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
@@ -13,6 +13,7 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
         "chart": configuration.render_chart_page(),
         "settings": configuration.render_settings_page(),
         "metrics": metrics.render_page(),
+        "gates": gates.render_page(),
     }
     for name, content in pages.items():
         files.append(File.generated(config, f"reference/{name}.md", content=content))

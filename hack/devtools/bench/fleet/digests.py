@@ -11,12 +11,12 @@ from datetime import UTC, datetime
 from devtools import kube
 from devtools.project import OPERATOR
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.resources import proxy, services, stateful_set
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.state.ca import trust_digest
-from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import proxy_config_map_with_source, proxy_login
 from etcd_operator.controllers.cluster.state.desired.revision import with_initial_revision
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
@@ -54,7 +54,7 @@ class Digests:
     """Computes the hashes for copies of one healthy cluster."""
 
     def __init__(self, original: Observation) -> None:
-        self._desired = ClusterState.of(original).desired
+        self._desired = derive_state(original).desired
         self._login = proxy_login(original)
 
     def compute(self, namespace: str, uid: str, secrets: Secrets) -> list[str]:

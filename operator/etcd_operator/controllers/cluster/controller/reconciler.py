@@ -62,7 +62,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import Operation,
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
 from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
 from etcd_operator.controllers.cluster.operations.findings import collect_findings
-from etcd_operator.controllers.cluster.operations.order import decide
+from etcd_operator.controllers.cluster.operations.order import decide, derive_state
 from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS
@@ -259,7 +259,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         observed = current.state.observed
         if not current.plan.steps or self._clock.monotonic() - observed.answered_at <= MAX_RESPONSE_AGE_SECONDS:
             return current
-        state = ClusterState.of(await self._observer.query_again(current.live, observed))
+        state = derive_state(await self._observer.query_again(current.live, observed))
         return replace(current, state=state, plan=self._plan(current.memory, state))
 
     async def _read_and_evaluate(
@@ -430,9 +430,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         )
         observed = memory.etcd_requests.add_to(observed, started_at)
         self._set_dependencies(memory, *_dependencies(live, observed))
-        state = ClusterState.of(observed)
+        state = derive_state(observed)
         if rejected_pods := await self._templates.find_rejections(state):
-            state = ClusterState.of(replace(observed, template_rejections=rejected_pods))
+            state = derive_state(replace(observed, template_rejections=rejected_pods))
         state = self._with_overdue_pods(memory, state)
         return Evaluation(memory, live, state, self._plan(memory, state))
 

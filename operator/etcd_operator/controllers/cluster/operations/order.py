@@ -5,6 +5,7 @@ keep no state between reconciles, and use `observed.at` as their only clock. Wor
 the observation, so ordinary rules finish it.
 """
 
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from etcd_operator.controllers.cluster.operations.access import client_secrets, control, proxy
@@ -23,10 +24,12 @@ from etcd_operator.controllers.cluster.operations.dependencies import (
     blocked_by_status,
 )
 from etcd_operator.controllers.cluster.operations.downgrade import rules as downgrade
+from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.healing import corruption, replacement
 from etcd_operator.controllers.cluster.operations.hibernation import rules as hibernation
 from etcd_operator.controllers.cluster.operations.membership import changes
 from etcd_operator.controllers.cluster.operations.recovery import force_new_cluster
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import is_recovering_quorum
 from etcd_operator.controllers.cluster.operations.restore import cutover, staging
 from etcd_operator.controllers.cluster.operations.rollout import restart as rollout
 from etcd_operator.controllers.cluster.operations.rollout import revert
@@ -35,6 +38,8 @@ from etcd_operator.controllers.cluster.operations.tls import ca_rotation, reload
 from etcd_operator.controllers.cluster.operations.workload import helpers, metadata
 from etcd_operator.controllers.cluster.operations.workload import rules as workload
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
+from etcd_operator.controllers.cluster.state.observation import Observation
 
 Phase = tuple[Rule, ...]
 
@@ -197,6 +202,25 @@ _OPERATIONS: dict[Rule, Operation] = {
     changes.wait_for_membership: Operation.AWAIT_MEMBERSHIP,
     workload.retry_pod_creation: Operation.RETRY_POD_CREATION,
 }
+
+
+_ACTIVITY: Mapping[str, Callable[[ClusterState], bool]] = {
+    OperationName.BOOTSTRAP: lambda state: not state.desired.bootstrapped,
+    OperationName.RESTORE: lambda state: state.desired.is_restoring,
+    OperationName.RECOVERY: is_recovering_quorum,
+    OperationName.EXPANSION: expansion.is_expanding,
+    OperationName.MEMBERSHIP_CHANGE: changes.is_changing_membership,
+    OperationName.CA_ROTATION: lambda state: state.rotating_ca is not None,
+    OperationName.DOWNGRADE: lambda state: requested_downgrade(state.observed, state.desired) is not None,
+    OperationName.RESTART: rollout.is_restarting_members,
+    OperationName.DEFRAGMENTATION: lambda state: defragmentation.running_defragmentation(state) is not None,
+    OperationName.HIBERNATION: lambda state: state.desired.hibernation is not None,
+}
+
+
+def derive_state(observed: Observation) -> ClusterState:
+    """Derive the state on which the rules and the status are based."""
+    return ClusterState.of(observed, _ACTIVITY)
 
 
 @dataclass(frozen=True, slots=True)

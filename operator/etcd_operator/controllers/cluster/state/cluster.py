@@ -1,5 +1,6 @@
 """Derives the `ClusterState` from an `Observation`, once per observation, for use by both `operations` and `status`."""
 
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Self
 
@@ -21,7 +22,12 @@ from etcd_operator.controllers.cluster.state.desired.upgrade import (
 )
 from etcd_operator.controllers.cluster.state.members import Membership, evaluate_membership
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.preflight import Blocker, Scope, find_blocker, limit_scale_up
+from etcd_operator.controllers.cluster.state.preflight import (
+    PreflightProblem,
+    Scope,
+    find_preflight_problem,
+    limit_scale_up,
+)
 from etcd_operator.controllers.cluster.state.provided_ca import provided_ca_problems
 from etcd_operator.controllers.cluster.state.records.cluster import (
     BootstrapProof,
@@ -58,7 +64,8 @@ class ClusterState:
         initialized: The ConfigMap or the StatefulSet has a `ClusterRecord`. Bootstrap may still be in progress.
         published: The stored Available condition shows that clients have been given access to the cluster.
         rotating_ca: The CA that is being rotated, if any.
-        blocker: The most severe problem that `preflight` found, if any.
+        preflight_problem: The most severe problem that `preflight` found, if any.
+        activity: By the name of each operation, the function that returns whether it is in progress.
     """
 
     observed: Observation
@@ -72,17 +79,22 @@ class ClusterState:
     initialized: bool
     published: bool
     rotating_ca: StoredCA | None
-    blocker: Blocker | None
+    preflight_problem: PreflightProblem | None
+    activity: Mapping[str, Callable[["ClusterState"], bool]]
+
+    def is_active(self, operation: str) -> bool:
+        """Whether the operation with this name is in progress. See `operations.gates`."""
+        return self.activity[operation](self)
 
     def is_blocked(self, scope: Scope) -> bool:
         """Whether a preflight problem has this scope or a more severe one."""
-        return self.blocker is not None and self.blocker.scope >= scope
+        return self.preflight_problem is not None and self.preflight_problem.scope >= scope
 
     @classmethod
-    def of(cls, observed: Observation) -> Self:
+    def of(cls, observed: Observation, activity: Mapping[str, Callable[["ClusterState"], bool]]) -> Self:
         evidence = find_bootstrap_proof(observed)
         desired = compute_desired_cluster(observed, evidence)
-        blocker = find_blocker(observed, desired)
+        preflight_problem = find_preflight_problem(observed, desired)
         observed = limit_scale_up(observed, desired)
         spec = observed.cluster.spec
         available = find_condition(observed.cluster.status.conditions, "Available")
@@ -105,7 +117,8 @@ class ClusterState:
             initialized=initialized,
             published=available is not None and available.reason not in UNPUBLISHED_REASONS,
             rotating_ca=_find_rotating_ca(observed, desired),
-            blocker=blocker,
+            preflight_problem=preflight_problem,
+            activity=activity,
         )
 
 

@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 from typing import Literal
 
+from etcd_operator.api.cluster.defragmentation import DefragmentingMember
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.diagnosis import (
@@ -43,6 +44,19 @@ UNREADY_GRACE_PERIOD = timedelta(seconds=5)
 READINESS_PROBE_DELAY = timedelta(seconds=30)
 
 
+#: How far a member's applied index may lag behind the leader's index. etcd accepts a learner at 90% of the index,
+#: which can be far behind on a long log.
+MAX_LAG_ENTRIES = 1000
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Maintenance:
+    """A request of the operator during which a member does not respond. The member may be about to get it."""
+
+    started_at: datetime
+    message: str
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MemberState:
     """The evaluated state of one member.
@@ -54,6 +68,7 @@ class MemberState:
         unhealthy_reason: A `Reason`, or "" if it is healthy.
         unhealthy_message: Complete sentences that explain the reason, or "" if it is healthy.
         problem: The diagnosis of its pod or volume, if any.
+        maintenance: The maintenance that the status records for it, unless it has failed for another reason.
     """
 
     name: str
@@ -68,6 +83,7 @@ class MemberState:
     unhealthy_reason: str
     unhealthy_message: str
     problem: Problem | None
+    maintenance: Maintenance | None
 
     @property
     def report(self) -> MemberReport | None:
@@ -102,9 +118,9 @@ class MemberState:
         return self.pod.plausible_time(self.running_since, now) if self.pod and self.running_since else None
 
     @property
-    def is_defragmenting(self) -> bool:
-        """Whether it does not respond because of a defragmentation. It is neither healthy nor down."""
-        return self.unhealthy_reason == Reason.DEFRAGMENTING
+    def is_in_maintenance(self) -> bool:
+        """Whether it does not respond because of its maintenance. It is neither healthy nor down."""
+        return self.maintenance is not None and not self.healthy
 
     def has_problem(self, *reasons: Reason) -> bool:
         return self.problem is not None and self.problem.reason in reasons
@@ -203,6 +219,13 @@ class Membership:
         """Whether the healthy voters would form a quorum after this learner's promotion (invariant 1)."""
         return learner.healthy and len(self.healthy) + 1 >= (self.voter_count + 1) // 2 + 1
 
+    def is_caught_up(self, member: MemberState) -> bool:
+        """Whether the member is within MAX_LAG_ENTRIES of the leader. False if either index is unknown."""
+        leader = self.leader
+        if leader is None or leader.report is None or member.report is None:
+            return False
+        return leader.report.raft_index - member.report.raft_applied_index <= MAX_LAG_ENTRIES
+
     @property
     def alarms(self) -> frozenset[Alarm]:
         """The active alarms. Only members that passed a linearizable read count, because others may lag."""
@@ -278,9 +301,11 @@ def _evaluate_member(
     if problem and desired.awaits_backup and problem.reason == Reason.DATA_MISSING:
         problem = None  # The member is meant to exit until the backup has been restored to its volume.
     cause = _diagnose_health(name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem)
-    is_defragmenting = cause is not None and _is_defragmenting(observed, name, pod, answer)
-    if is_defragmenting:
-        cause = member_problem(Reason.DEFRAGMENTING, describe_defragmenting_member(name))
+    attempt, maintenance = observed.defragmenting_member, None
+    if attempt and attempt.name == name and (cause is None or _is_defragmenting(observed, attempt, pod, answer)):
+        maintenance = Maintenance(started_at=attempt.started_at, message=describe_defragmenting_member(name))
+    if cause and maintenance:
+        cause = member_problem(Reason.DEFRAGMENTING, maintenance.message)
     return MemberState(
         name=name,
         pod=pod,
@@ -289,11 +314,12 @@ def _evaluate_member(
         answer=answer,
         list_entry=list_entry,
         healthy=cause is None,
-        down=cause is not None and not is_defragmenting and _is_down(observed, name, pod, answer),
+        down=cause is not None and maintenance is None and _is_down(observed, name, pod, answer),
         foreign=foreign,
         unhealthy_reason=cause.reason if cause else "",
         unhealthy_message=cause.message if cause else "",
         problem=problem,
+        maintenance=maintenance,
     )
 
 
@@ -302,15 +328,16 @@ def _running_since(pod: Pod | None) -> datetime | None:
     return running.started_at if running else None
 
 
-def _is_defragmenting(observed: Observation, name: str, pod: Pod | None, answer: MemberProbe | None) -> bool:
+def _is_defragmenting(
+    observed: Observation, attempt: DefragmentingMember, pod: Pod | None, answer: MemberProbe | None
+) -> bool:
     """Whether the member's Status request timed out because the member is being defragmented.
 
     etcd blocks Status until a defragmentation ends. The etcd process must be the one that was asked to defragment.
     """
-    attempt = observed.defragmenting_member
-    if attempt is None or attempt.name != name or pod is None or pod.is_terminating or not is_running(pod):
+    if pod is None or pod.is_terminating or not is_running(pod):
         return False
-    if _running_since(pod) != attempt.process_started_at or observed.placement_of(name).is_unavailable:
+    if _running_since(pod) != attempt.process_started_at or observed.placement_of(attempt.name).is_unavailable:
         return False
     if answer is None or answer.status is not None or observed.has_defragment_succeeded:
         return False

@@ -38,13 +38,13 @@ class Scope(IntEnum):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Blocker(Problem):
+class PreflightProblem(Problem):
     """A problem that stops some or all work on a cluster."""
 
     scope: Scope
 
 
-def find_blocker(observed: Observation, desired: DesiredCluster) -> Blocker | None:
+def find_preflight_problem(observed: Observation, desired: DesiredCluster) -> PreflightProblem | None:
     """The most severe problem, or `None` if the cluster can be reconciled."""
     blockers = (
         *_unreadable_records(observed, desired),
@@ -79,12 +79,12 @@ def _current_size(desired: DesiredCluster) -> int:
     return max((desired.names.ordinal(member) or 0 for member in members), default=-1) + 1
 
 
-def _unexpected_data(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
+def _unexpected_data(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
     if message := describe_refused_start(observed, desired):
-        yield Blocker(reason=Reason.UNEXPECTED_DATA, message=message, scope=Scope.EVERYTHING)
+        yield PreflightProblem(reason=Reason.UNEXPECTED_DATA, message=message, scope=Scope.EVERYTHING)
 
 
-def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
+def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
     carriers = [manifest for manifest in record_objects(observed) if manifest is not None]
     claims = [claim for claim in observed.objects.claims.values() if not claim.is_terminating]
     is_initialized = find_cluster_record(observed) is not None
@@ -104,7 +104,7 @@ def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Itera
         yield from _missing_volume_records(claims)
 
 
-def _unreadable_cluster_record(manifest: KubeObject, operation_scope: Scope) -> Iterator[Blocker]:
+def _unreadable_cluster_record(manifest: KubeObject, operation_scope: Scope) -> Iterator[PreflightProblem]:
     values = manifest.annotations
     for key, scope in ((n.CLUSTER_ID, Scope.EVERYTHING), (n.RESTORE_HISTORY, operation_scope)):
         if key in unreadable_keys(values):
@@ -123,7 +123,7 @@ def _unreadable_cluster_record(manifest: KubeObject, operation_scope: Scope) -> 
         yield _unreadable_blocker(manifest, f'field "{section}" in {annotation}', operation_scope)
 
 
-def _unreadable_blocker(manifest: KubeObject, subject: str, scope: Scope) -> Blocker:
+def _unreadable_blocker(manifest: KubeObject, subject: str, scope: Scope) -> PreflightProblem:
     if scope is Scope.EVERYTHING:
         effect = "The operator makes no changes to this cluster, and does not heal it."
     else:
@@ -134,10 +134,10 @@ def _unreadable_blocker(manifest: KubeObject, subject: str, scope: Scope) -> Blo
     )
     if manifest.kind != CLAIM:
         message += " To find the correct value, compare the annotation on the ConfigMap and on the StatefulSet."
-    return Blocker(reason=Reason.RECORD_UNREADABLE, message=message, scope=scope)
+    return PreflightProblem(reason=Reason.RECORD_UNREADABLE, message=message, scope=scope)
 
 
-def _incomplete_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
+def _incomplete_volume_records(claims: Iterable[Claim]) -> Iterator[PreflightProblem]:
     """Report claims that have an etcd cluster ID, but lack the member state or the name of the data directory.
 
     Without this check, an empty cluster would start on those volumes and ignore their data.
@@ -154,10 +154,10 @@ def _incomplete_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
                 f"{_describe(claim)} has data of etcd cluster {recorded[n.CLUSTER_ID]}, but annotation {missing[0]} "
                 f"is missing. The members are not started. Set the annotation to {value}."
             )
-            yield Blocker(reason=Reason.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
+            yield PreflightProblem(reason=Reason.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
 
 
-def _missing_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
+def _missing_volume_records(claims: Iterable[Claim]) -> Iterator[PreflightProblem]:
     """Report bound claims whose content is unknown. A claim from our StatefulSet has the origin annotation."""
     for claim in claims:
         recorded = claim.annotations
@@ -168,16 +168,16 @@ def _missing_volume_records(claims: Iterable[Claim]) -> Iterator[Blocker]:
                 "started. To use the data, restore the annotations of the original claim. To start a new cluster and "
                 f"leave the data unused, add the annotation {n.ALLOW_BOOTSTRAP}=true to the claim."
             )
-            yield Blocker(reason=Reason.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
+            yield PreflightProblem(reason=Reason.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
 
 
-def _copied_records(observed: Observation) -> Iterator[Blocker]:
+def _copied_records(observed: Observation) -> Iterator[PreflightProblem]:
     for manifest in (*record_objects(observed), *observed.objects.claims.values()):
         if manifest is not None and is_copy(manifest, observed.names):
             yield _copied_data_blocker(manifest, observed.names, Scope.EVERYTHING)
 
 
-def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> Blocker:
+def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> PreflightProblem:
     recorded = manifest.annotations[n.ORIGIN].rpartition("/")[0]
     # The annotation ends with a checksum of the names. If only the checksum differs, someone made the copy with search
     # and replace, and the original names are unknown.
@@ -190,10 +190,10 @@ def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> 
     )
     if not recorded.endswith(f"/{names.domain}"):
         message += " If this is not a copy, correct the operator's CLUSTER_DOMAIN setting."
-    return Blocker(reason=Reason.COPIED_DATA, message=message, scope=scope)
+    return PreflightProblem(reason=Reason.COPIED_DATA, message=message, scope=scope)
 
 
-def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
+def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
     """Report CA Secrets that contain the CA of another cluster.
 
     If the members already trust a CA, nothing is reported, because `operations.tls` keeps the trusted CA.
@@ -207,10 +207,10 @@ def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[Bloc
                 "CA grants access to every cluster that trusts it. Delete the Secret, and the operator creates a "
                 "new CA."
             )
-            yield Blocker(reason=Reason.COPIED_DATA, message=message, scope=Scope.EVERYTHING)
+            yield PreflightProblem(reason=Reason.COPIED_DATA, message=message, scope=Scope.EVERYTHING)
 
 
-def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[Blocker]:
+def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
     for manifest in observed.objects.foreign:
         scope = _conflict_scope(observed, desired, manifest)
         if scope is None:
@@ -218,7 +218,9 @@ def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[Block
         if is_copy(manifest, observed.names):
             yield _copied_data_blocker(manifest, observed.names, scope)
         else:
-            yield Blocker(reason=Reason.NAME_CONFLICT, message=_conflict_message(desired, manifest, scope), scope=scope)
+            yield PreflightProblem(
+                reason=Reason.NAME_CONFLICT, message=_conflict_message(desired, manifest, scope), scope=scope
+            )
 
 
 def _conflict_scope(observed: Observation, desired: DesiredCluster, manifest: KubeObject) -> Scope | None:

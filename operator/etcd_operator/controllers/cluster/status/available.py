@@ -48,7 +48,7 @@ def available_condition(state: ClusterState, findings: Findings) -> ConditionSta
             return _with_quorum(state, findings)
         case Quorum.LOST:
             return _without_quorum(state, findings)
-        case Quorum.UNKNOWN if all(member.is_defragmenting for member in members.members):
+        case Quorum.UNKNOWN if all(member.is_in_maintenance for member in members.members):
             return _unavailable(Reason.DEFRAGMENTING, members.unhealthy_message)
         case Quorum.UNKNOWN:
             reason = Reason.QUORUM_UNKNOWN if members.responding_count else Reason.MEMBERS_UNREACHABLE
@@ -122,7 +122,7 @@ def _is_only_member_restarting(state: ClusterState, findings: Findings) -> bool:
 
 def is_outage_planned(state: ClusterState, findings: Findings, member: MemberState) -> bool:
     """Whether the member is unavailable because of a defragmentation or a rolling restart, and not for too long."""
-    if member.is_defragmenting:
+    if member.is_in_maintenance:
         return not findings.members[member.name].slow_defragmentation
     if not findings.members[member.name].is_restarting or member.problem or _is_reported_unhealthy(state, member):
         return False

@@ -113,7 +113,7 @@ def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem
     if members.voter_count % 2 == 0 and members.voter_count < size and members.list is not None:
         message = f"Only {members.voter_count} of {size} members are voters until the membership change is complete."
         return _degraded(Reason.MEMBERS_INCOMPLETE, message)
-    if any(member.is_defragmenting for member in members.unhealthy):
+    if any(member.is_in_maintenance for member in members.unhealthy):
         return _not_degraded(Reason.DEFRAGMENTING, members.unhealthy_message)
     if restarting := [member.name for member in members.unhealthy]:
         return _not_degraded(Reason.RESTARTING_MEMBERS, f"A planned restart of {', '.join(restarting)} is in progress.")

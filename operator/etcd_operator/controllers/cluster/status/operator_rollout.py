@@ -25,8 +25,10 @@ def evaluate_operator_rollout(
     """Return `status.operatorRollout` and the UpToDate condition."""
     cluster = state.observed.cluster
     rollout = _unfinished_rollout(state, is_settled=_is_settled(state, phase, progressing, degraded))
-    if rollout is None and state.blocker is not None and state.is_blocked(Scope.EVERYTHING):
-        return None, ConditionState(UP_TO_DATE, "Unknown", state.blocker.reason, state.blocker.message)
+    if rollout is None and state.preflight_problem is not None and state.is_blocked(Scope.EVERYTHING):
+        return None, ConditionState(
+            UP_TO_DATE, "Unknown", state.preflight_problem.reason, state.preflight_problem.message
+        )
     if rollout is None:
         return None, ConditionState(
             UP_TO_DATE, "True", Reason.TEMPLATES_CURRENT, "No pod has to restart for an operator upgrade."

@@ -129,7 +129,7 @@ def _evaluate_conditions(state: ClusterState, findings: Findings, outcome: Outco
     available = available_condition(state, findings)
     progressing = progressing_condition(state, findings, outcome)
     degraded = degraded_condition(state, findings, outcome)
-    blocker = state.blocker
+    blocker = state.preflight_problem
     if blocker is None:
         return available, progressing, degraded
     is_halted = state.is_blocked(Scope.EVERYTHING)

@@ -71,7 +71,7 @@ def test_options_that_the_older_version_lacks_prevent_the_downgrade() -> None:
 def test_downgrade_waits_for_an_unhealthy_member() -> None:
     observed = with_answer(with_pod(requested(), "a-2", ready=False), "a-2", no_response())
     assert not plan_for(observed).steps
-    assert "All members must be healthy." in describe(observed)
+    assert "Member a-2 failed its health check" in describe(observed)
 
 
 def test_restarts_wait_for_the_storage_of_every_member() -> None:

@@ -1,17 +1,9 @@
-"""Decides whether it is safe to defragment a member now. Each function returns why it is not, or `None`.
-
-During a NOSPACE alarm, fewer blockers apply: a defragmentation does not wait for a backup, a downgrade, a membership
-change or a volume expansion. Clients cannot write anyway, and those operations may be unable to finish without writes.
-"""
+"""Decides whether it is safe to defragment a member now. It checks the gate, the etcd version and the free space."""
 
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import has_nospace_alarm
-from etcd_operator.controllers.cluster.operations.downgrade.rules import describe_downgrade_preparation
-from etcd_operator.controllers.cluster.operations.membership.changes import describe_membership_change, is_caught_up
-from etcd_operator.controllers.cluster.operations.rollout.restart import members_to_restart
-from etcd_operator.controllers.cluster.operations.storage.expansion import describe_expansion
+from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_capacity
-from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.volumes import old_data
@@ -24,58 +16,27 @@ from etcd_operator.core.etcd.options import minor_number, version_number
 SAFE_VERSIONS = {(3, 5): "3.5.23", (3, 6): "3.6.5"}
 
 
-def find_blocker(state: ClusterState) -> str | None:
-    return _operation_blocker(state) or _member_blocker(state) or transient_blocker(state)
-
-
-def transient_blocker(state: ClusterState) -> str | None:
-    """Return a blocker whose end triggers no reconcile, so that the controller must poll for it."""
-    for member in state.membership.members:
-        if member.healthy and not is_caught_up(state, member):
-            return f"Member {member.name} is catching up."
-    # Defragmenting a member that streams a backup blocks it until the stream ends (bbolt's Close waits for readers).
-    return "A backup is running." if state.observed.is_backup_running and not has_nospace_alarm(state) else None
-
-
-def _operation_blocker(state: ClusterState) -> str | None:
-    desired = state.desired
-    if state.observed.cluster.spec.paused:
-        return "The cluster is paused."
-    if desired.is_hibernated:
-        return "The cluster is hibernated."
-    if state.is_blocked(Scope.EVERYTHING) or state.proof.conflicts or not desired.bootstrapped:
+def describe_blocker(state: ClusterState) -> str | None:
+    """Return why no member may be defragmented now, or `None` if one may."""
+    if state.is_blocked(Scope.EVERYTHING) or state.proof.conflicts:
         return "The operator cannot make changes yet."
-    if desired.is_restoring or desired.is_recovering:
-        return "A restore or a quorum recovery is in progress."
-    if members_to_restart(state):  # The restart may raise the quota.
-        return "A rolling restart is in progress."
     if has_nospace_alarm(state):
-        return None
-    if describe_downgrade_preparation(state):
-        return "A downgrade is in progress."
-    if describe_membership_change(state):
-        return "A membership change is in progress."
-    return "A volume expansion is in progress." if describe_expansion(state) else None
+        blocker = find_blocker(state, Action.RESOLVE_NOSPACE)
+        return blocker.message if blocker else None
+    if blocker := find_blocker(state, Action.DEFRAGMENT):
+        return blocker.message
+    for member in state.membership.members:
+        if message := _version_blocker(member) or _space_blocker(state, member):
+            return message
+    # Defragmenting a member that streams a backup blocks it until the stream ends (bbolt's Close waits for readers).
+    return "A backup is running." if state.observed.is_backup_running else None
 
 
-def _member_blocker(state: ClusterState) -> str | None:
+def has_unwatched_blocker(state: ClusterState) -> bool:
+    """Whether a blocker applies whose end triggers no reconcile, so that the controller must poll for it."""
     members = state.membership
-    if members.has_corruption_alarm:
-        return "The CORRUPT alarm is active."
-    if members.fences:
-        return FENCED_MESSAGE
-    if unhealthy := [member.name for member in members.members if not member.healthy]:
-        return f"These members are not healthy: {', '.join(unhealthy)}."
-    if not members.confirmed:
-        return "The operator cannot reach a quorum."
-    if has_nospace_alarm(state):
-        return None
-    for member in members.members:
-        if not member.is_pod_ready:
-            return f"Member {member.name} is not an endpoint of the Service yet."
-        if blocker := _version_blocker(member) or _space_blocker(state, member):
-            return blocker
-    return None
+    is_lagging = any(member.healthy and not members.is_caught_up(member) for member in members.members)
+    return is_lagging or (state.observed.is_backup_running and not has_nospace_alarm(state))
 
 
 def _version_blocker(member: MemberState) -> str | None:

@@ -17,7 +17,11 @@ from etcd_operator.api.cluster.defragmentation import (
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Defragment, Plan
 from etcd_operator.controllers.cluster.operations.defragmentation import triggers
-from etcd_operator.controllers.cluster.operations.defragmentation.blockers import find_blocker, transient_blocker
+from etcd_operator.controllers.cluster.operations.defragmentation.blockers import (
+    describe_blocker,
+    has_unwatched_blocker,
+)
+from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests, move_leader
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY, MemberState
@@ -42,7 +46,7 @@ _SPACE_ADVICE = "The volume must hold a second copy of the database, so raise sp
 def defragment_next_member(state: ClusterState) -> Plan | None:
     """Send the request to the member that the status records, or transfer leadership if only the leader remains."""
     run = running_defragmentation(state)
-    if run is None or find_blocker(state) or member_for_requests(state) is None:
+    if run is None or describe_blocker(state) or member_for_requests(state) is None:
         return None
     attempt, leader = run.current_member, state.membership.leader
     if attempt is None:
@@ -62,13 +66,6 @@ def running_defragmentation(state: ClusterState) -> DefragmentationRun | None:
     return run if run and run.phase == "Running" else None
 
 
-def is_defragmenting_member(state: ClusterState) -> bool:
-    """Whether a member is being defragmented, or is about to get the request. A run that only waits does not count."""
-    run = running_defragmentation(state)
-    name = run.current_member.name if run and run.current_member else None
-    return any(member.healthy or member.is_defragmenting for member in state.membership.members if member.name == name)
-
-
 def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
     """Return the stored defragmentation status, updated with the current observation. Empty if no run was needed."""
     cluster, now = state.observed.cluster, state.observed.at
@@ -84,7 +81,7 @@ def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
     need = triggers.find_need(state, status)
     if need is None:
         return status
-    if cause := triggers.describe_delay(state, need) or find_blocker(state):
+    if cause := triggers.describe_delay(state, need) or describe_blocker(state):
         return status.model_copy(update={"waiting_for": cause})
     run = DefragmentationRun(phase="Running", trigger=need.trigger, started_at=now, remaining_members=need.members)
     accepted_request = request if need.trigger == "Request" else status.accepted_request
@@ -138,7 +135,7 @@ def _choose_member(state: ClusterState, run: DefragmentationRun) -> Defragmentat
     if cause := _cancellation_cause(state, run.trigger):
         return _finish(state, run, "Canceled", "The defragmentation was canceled.", cause)
     member = min(remaining, key=lambda candidate: candidate is members.leader)
-    blocker = find_blocker(state)
+    blocker = describe_blocker(state)
     if not blocker and member is members.leader and members.voter_count > 1:
         blocker = "It must transfer its leadership first."
     if blocker:
@@ -160,8 +157,8 @@ def _new_attempt(member: MemberState, now: datetime) -> DefragmentingMember:
 
 def _cancellation_cause(state: ClusterState, trigger: Trigger) -> str | None:
     cluster = state.observed.cluster
-    if state.desired.is_hibernated:
-        return "The cluster is hibernated."
+    if blocker := check_need(state, Need.NOT_HIBERNATED):
+        return blocker.message
     if trigger == "Request":
         return None if triggers.requested_value(cluster) else "The annotation that requested it was removed."
     if trigger == "NoSpaceAlarm":
@@ -181,8 +178,8 @@ def _finish(
 
 def describe_slow_defragmentation(state: ClusterState, member: MemberState) -> str | None:
     """Return advice if the member has been defragmenting for unusually long, otherwise `None`."""
-    attempt = state.observed.defragmenting_member
-    if attempt is None or not member.is_defragmenting or state.observed.at < attempt.started_at + SLOW_DEFRAGMENTATION:
+    attempt = member.maintenance
+    if attempt is None or member.healthy or state.observed.at < attempt.started_at + SLOW_DEFRAGMENTATION:
         return None
     return (
         f"The defragmentation started at {timestamp(attempt.started_at)} and is unusually slow. Check the member's "
@@ -206,4 +203,4 @@ def _start_deadlines(state: ClusterState, status: DefragmentationStatus | None) 
         return []
     if due_at > state.observed.at:
         return [due_at]
-    return [due_at + BLOCKER_POLL_INTERVAL] if transient_blocker(state) else []
+    return [due_at + BLOCKER_POLL_INTERVAL] if has_unwatched_blocker(state) else []

@@ -1,15 +1,13 @@
 """Enables and cancels etcd's downgrade mode. The rolling restart does the rest. See `state.desired.downgrade`."""
 
 from etcd_operator.controllers.cluster.operations.common.steps import CancelDowngrade, EnableDowngrade, Plan
+from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import (
-    describe_membership_change,
     member_for_requests,
 )
-from etcd_operator.controllers.cluster.operations.rollout.restart import members_to_restart
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member, requested_downgrade
 from etcd_operator.controllers.cluster.state.desired.upgrade import is_storage_version_current
-from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.problem import sentences
 
@@ -21,7 +19,7 @@ def enable_downgrade(state: ClusterState) -> Plan | None:
     request until the cluster version has been raised again.
     """
     version = _awaited_version(state)
-    if version is None or _enabled_version(state) or _preparation_blocker(state):
+    if version is None or _enabled_version(state) or find_blocker(state, Action.ENABLE_DOWNGRADE):
         return None
     via_member = member_for_requests(state)
     if via_member is None or not is_storage_version_current(state.observed, state.desired):
@@ -72,23 +70,6 @@ def _awaited_version(state: ClusterState) -> str | None:
     return requested_downgrade(state.observed, desired) if desired.target_revision == desired.revision else None
 
 
-def _preparation_blocker(state: ClusterState) -> str | None:
-    members = state.membership
-    if members.unhealthy:
-        return sentences("All members must be healthy.", members.unhealthy_message)
-    if members.has_corruption_alarm:
-        return "The CORRUPT alarm is active."
-    if members.fences:
-        return FENCED_MESSAGE
-    if state.desired.is_restoring:
-        return "A restore must finish first."
-    if members.learners or describe_membership_change(state):
-        return "A membership change must finish first."
-    if members_to_restart(state):
-        return "A rolling restart must finish first."
-    return None
-
-
 def describe_downgrade_preparation(state: ClusterState) -> str | None:
     """Describe what a downgrade waits for before its rolling restart, or return `None` if none is waiting."""
     version = _awaited_version(state)
@@ -96,7 +77,8 @@ def describe_downgrade_preparation(state: ClusterState) -> str | None:
         return None
     migration = f"The members restart after etcd has migrated the storage of all members to {minor(version)}."
     summary = f"Preparing the downgrade from {state.desired.spec.version} to {version}."
-    return sentences(summary, _preparation_blocker(state) or migration)
+    blocker = find_blocker(state, Action.ENABLE_DOWNGRADE)
+    return sentences(summary, blocker.message if blocker else migration)
 
 
 def wait_for_downgrade(state: ClusterState) -> Plan | None:

@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.membership.changes import is_caught_up
+from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.rollout.restart import is_unready_after_update
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import (
@@ -30,8 +30,8 @@ OBSERVATION_GAP = timedelta(seconds=8)
 #: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
 #: Other problems need the user's action, or have a known reason to wait.
 REPLACEABLE_REASONS = {Reason.ETCD_EXITED}
-#: After this time, a member that is still defragmenting counts as hung. The operator cannot tell slow from hung.
-MAX_DEFRAGMENTATION = timedelta(hours=1)
+#: After this time, a member that is still in maintenance counts as hung. The operator cannot tell slow from hung.
+MAX_MAINTENANCE = timedelta(hours=1)
 
 
 class Remediation(Enum):
@@ -40,7 +40,7 @@ class Remediation(Enum):
     #: Replace it with a new member.
     REPLACE = "replace"
     #: Restart it on its existing data. Used during a rollout, when a replacement would run the same new spec, and
-    #: to abort a defragmentation.
+    #: to abort a member's maintenance.
     RESTART = "restart"
 
 
@@ -116,18 +116,15 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     If the node is unavailable, a replacement runs on another node. Otherwise the replacement has the same node, image
     and settings, so it fixes only problems with the old process or data directory.
     """
-    if state.observed.cluster.spec.paused or member.foreign or state.membership.has_corruption_alarm:
+    if member.foreign or find_blocker(state, Action.HEAL_MEMBER):
         return None
     if state.membership.fences and not member.placement.is_unavailable:
         # While a migration blocks writes (`core.etcd.fence`), every pod is unready, so unreadiness proves no failure.
         return None
-    if state.desired.hibernation is not None:
-        return None  # The members are stopped, or have their own grace period to start.
     if member.placement.is_unavailable:
         return Remediation.REPLACE
-    if member.is_defragmenting:
-        attempt = state.observed.defragmenting_member
-        if attempt is None or state.observed.at - attempt.started_at < MAX_DEFRAGMENTATION:
+    if member.maintenance and not member.healthy:
+        if state.observed.at - member.maintenance.started_at < MAX_MAINTENANCE:
             return None
         return Remediation.REPLACE if state.desired.in_memory else Remediation.RESTART
     if member.role == "Learner" or member.pod is None:
@@ -144,7 +141,7 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
 def _is_catching_up(state: ClusterState, member: MemberState) -> bool:
     """Whether the member has a leader but lags. It may be receiving a snapshot, which a restart would interrupt."""
     report = member.report
-    return report is not None and report.leader_id != 0 and not is_caught_up(state, member)
+    return report is not None and report.leader_id != 0 and not state.membership.is_caught_up(member)
 
 
 def describe_unavailable_node(member: MemberState) -> str | None:

@@ -57,7 +57,7 @@ def replace_member_on_deleted_node(state: ClusterState) -> Plan | None:
 
 
 def restart_hung_member(state: ClusterState) -> Plan | None:
-    """Restart a member that hangs after a rolling restart or in a defragmentation, and so blocks other operations.
+    """Restart a member that hangs after a rolling restart or during maintenance, and so blocks other operations.
 
     A liveness probe cannot do this, because it would also kill members while quorum is lost.
     """
@@ -67,8 +67,8 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
         if _has_just_started(state, member) or not state.membership.has_quorum_without(member):
             continue
         desired, grace_period = state.desired, state.observed.cluster.spec.healing.replace_after
-        if member.is_defragmenting:
-            reason = f"Member {member.name} has not finished its defragmentation. The restart aborts it."
+        if member.is_in_maintenance:
+            reason = f"{member.unhealthy_message} That has taken too long, and the restart aborts it."
         else:
             reason = (
                 f"Member {member.name} has not recovered from its restart within spec.healing.replaceAfter "

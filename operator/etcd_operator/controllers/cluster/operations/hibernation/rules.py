@@ -21,21 +21,13 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
     record_desired_state,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
-from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
-    is_defragmenting_member,
-    running_defragmentation,
-)
-from etcd_operator.controllers.cluster.operations.membership.changes import describe_membership_change
+from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, Need, OperationName, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
-    is_recovering_quorum,
     missing_data_reason,
 )
-from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart
-from etcd_operator.controllers.cluster.operations.storage.expansion import describe_expansion
 from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
 from etcd_operator.controllers.cluster.state.fence import describe_lifting, migration_fences
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
@@ -44,9 +36,8 @@ from etcd_operator.core.problem import Problem, list_names, sentences
 #: How long a pod may outlast its termination grace period before the status reports it.
 STOP_GRACE_PERIOD = timedelta(seconds=60)
 _FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
-#: The results of `_unfinished_operation` that restart members. No member restarts while the cluster has a fence.
-#: A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
-_OPERATIONS_STOPPED_BY_FENCE = ("CA rotation", "downgrade", "rolling restart")
+#: The operations that restart members. No member restarts while the cluster has a fence.
+_OPERATIONS_STOPPED_BY_FENCE = (OperationName.CA_ROTATION, OperationName.DOWNGRADE, OperationName.RESTART)
 
 
 def hibernate(state: ClusterState) -> Plan | None:
@@ -98,14 +89,14 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
             "Stop the API servers and delete the bindings. For a Deployment or StatefulSet, scaling to 0 is enough.",
             _FORCE_HINT,
         )
-    if operation := _unfinished_operation(state):
-        if operation in _OPERATIONS_STOPPED_BY_FENCE and migration_fences(state):
+    if blocker := find_blocker(state, Action.FORCE_HIBERNATION):
+        if blocker.cause in _OPERATIONS_STOPPED_BY_FENCE and migration_fences(state):
             return _blocked(
-                f"The {operation} cannot finish, because a migration has fenced the cluster.",
+                f"The {blocker.cause} cannot finish, because a migration has fenced the cluster.",
                 "Revert the change that requested it, or delete the cluster if you no longer need it.",
                 describe_lifting(state),
             )
-        return _pending(f"The cluster hibernates after the {operation}.")
+        return _pending(_describe_wait(blocker))
     if changed := _members_of_halted_rollout(state):
         # All members would resume from one template. That could complete an upgrade, or run an older etcd on new data.
         return _blocked(
@@ -114,16 +105,19 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
         )
     if is_forced:
         return None
-    if not state.membership.confirmed or state.membership.unhealthy:
-        # A volume can be lost while the cluster is hibernated. The remaining members must then have all data.
-        return _pending("The cluster hibernates when all members are healthy.", _FORCE_HINT)
-    if running_defragmentation(state):
-        return _pending("The cluster hibernates after the defragmentation.", _FORCE_HINT)
+    if blocker := find_blocker(state, Action.HIBERNATE):
+        return _pending(_describe_wait(blocker), _FORCE_HINT)
     if consumers is None:
         return _blocked("The operator cannot list its ApiServerBindings or EtcdBackups. See its log.", _FORCE_HINT)
     if consumers.backups:
         return _pending(f"The cluster hibernates after EtcdBackup {list_names(consumers.backups)} has finished.")
     return None
+
+
+def _describe_wait(blocker: Blocker) -> str:
+    if isinstance(blocker.cause, Need):
+        return f"The cluster hibernates when {blocker.cause.value}."
+    return f"The cluster hibernates after the {blocker.cause}."
 
 
 def _members_of_halted_rollout(state: ClusterState) -> tuple[str, ...]:
@@ -143,29 +137,12 @@ def _describe_data_risk(state: ClusterState) -> str | None:
     """Describe why the members would lose data, or might not start again, if their pods were deleted."""
     if state.desired.in_memory:
         return "Its data is in memory and would be lost. Set spec.hibernation to Disabled."
-    if state.blocker is not None:
-        return f"First resolve the {state.blocker.reason} problem, which the Degraded condition describes."
+    if state.preflight_problem is not None:
+        return f"First resolve the {state.preflight_problem.reason} problem, which the Degraded condition describes."
     for member in state.membership.members:
         if claim := deleted_claim(state, member):
             return f"PersistentVolumeClaim {claim} was deleted, so member {member.name} must be replaced first."
     return None
-
-
-def _unfinished_operation(state: ClusterState) -> str | None:
-    """Name the operation in progress. Hibernation waits for it, as all members resume from one pod template."""
-    desired = state.desired
-    operations = {
-        "bootstrap": not desired.bootstrapped,
-        "restore": desired.is_restoring,
-        "quorum recovery": is_recovering_quorum(state),
-        "volume expansion": describe_expansion(state),
-        "membership change": describe_membership_change(state),
-        "CA rotation": state.rotating_ca,
-        "downgrade": requested_downgrade(state.observed, desired),
-        "rolling restart": desired.is_rolling_out or describe_rolling_restart(state),
-        "defragmentation": is_defragmenting_member(state),
-    }
-    return next((name for name, is_active in operations.items() if is_active), None)
 
 
 def describe_hibernation(state: ClusterState) -> Problem | None:

@@ -38,9 +38,6 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
-#: How far a member's applied index may lag behind the leader's index. etcd accepts a learner at 90% of the index,
-#: which can be far behind on a long log.
-MAX_LAG_ENTRIES = 1000
 #: Problems that suggest that a joining member read an outdated configuration file, or none.
 STALE_CONFIG_REASONS = {
     Reason.DATA_MISSING,
@@ -72,6 +69,13 @@ def surplus_members(state: ClusterState) -> tuple[MemberState, ...]:
     """Return the members in etcd's member list that are no longer desired."""
     wanted = desired_member_names(state)
     return tuple(member for member in state.membership.members if member.list_entry and member.name not in wanted)
+
+
+def is_changing_membership(state: ClusterState) -> bool:
+    """Whether a member has yet to be added, promoted or removed. False if etcd's member list is unknown."""
+    if not state.desired.bootstrapped or state.membership.list is None:
+        return False
+    return bool(missing_members(state) or state.membership.learners or surplus_members(state))
 
 
 def member_for_requests(state: ClusterState) -> MemberState | None:
@@ -264,7 +268,7 @@ def _should_promote_first(state: ClusterState) -> bool:
         learner
         for learner in members.learners
         if learner.name in desired_member_names(state)
-        and is_caught_up(state, learner)
+        and state.membership.is_caught_up(learner)
         and members.has_quorum_with(learner)
     ]
     required = 1 if members.voter_count % 2 == 0 else 2
@@ -310,7 +314,7 @@ def members_with_stale_list(state: ClusterState) -> list[str]:
 def _has_current_list(state: ClusterState, member: MemberState) -> bool:
     """Whether the member has the current list or is not running. Learners serve no list, so they must be caught up."""
     if member.role == "Learner":
-        return is_caught_up(state, member)
+        return state.membership.is_caught_up(member)
     if member.pod is None or not is_running(member.pod):
         return True
     own_list = member.answer.members if member.answer else None
@@ -382,7 +386,7 @@ def promote_learners(state: ClusterState) -> Plan | None:
             continue
         if member.active_pod is None or not has_bootstrap_guard(state, member):
             continue
-        if is_caught_up(state, member) and state.membership.has_quorum_with(member):
+        if state.membership.is_caught_up(member) and state.membership.has_quorum_with(member):
             step = PromoteMember(
                 member=member.name,
                 member_id=member.list_entry.id,
@@ -393,21 +397,13 @@ def promote_learners(state: ClusterState) -> Plan | None:
     return None
 
 
-def is_caught_up(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member is within MAX_LAG_ENTRIES of the leader. False if either index is unknown."""
-    leader = state.membership.leader
-    if leader is None or leader.report is None or member.report is None:
-        return False
-    return leader.report.raft_index - member.report.raft_applied_index <= MAX_LAG_ENTRIES
-
-
 def wait_for_membership(state: ClusterState) -> Plan | None:
     return Plan.wait_if(describe_membership_change(state))
 
 
 def describe_membership_change(state: ClusterState) -> str | None:
     """Describe the membership change in progress, or return `None` if there is none."""
-    if not state.desired.bootstrapped or state.membership.list is None:
+    if not is_changing_membership(state):
         return None
     size = state.observed.cluster.spec.members
     surplus, wanted, voters = surplus_members(state), desired_member_names(state), state.membership.voter_count
@@ -425,9 +421,9 @@ def describe_membership_change(state: ClusterState) -> str | None:
         parts.append(f"Waiting for the removal of {', '.join(unmanaged)}, which the operator did not add to etcd.")
     elif missing_members(state) and (stale_members := members_with_stale_list(state)):
         parts.append(f"Waiting for {', '.join(stale_members)}, whose member list may be outdated.")
-    if parts and state.observed.membership_refusal:
+    if state.observed.membership_refusal:
         parts.append(state.observed.membership_refusal)
-    return sentences(*parts) or None
+    return sentences(*parts)
 
 
 def lacks_voters_to_add_member(state: ClusterState) -> bool:
@@ -448,7 +444,7 @@ def _describe_learner(state: ClusterState, learner: MemberState) -> str:
     report = learner.report
     if leader_report is None or report is None:
         return f"Learner {learner.name} is joining."
-    if is_caught_up(state, learner):
+    if state.membership.is_caught_up(learner):
         return f"Learner {learner.name} is in sync."
     # Round down to a multiple of 10%, so that the status is not written for every entry.
     return (

@@ -15,9 +15,8 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, FillLog, Plan
+from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import (
-    describe_membership_change,
-    is_caught_up,
     move_leader,
     plan_member_removal,
     restart_precedes_scale_up,
@@ -30,7 +29,6 @@ from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
 from etcd_operator.controllers.cluster.state.desired.downgrade import member_downgrade_blocker, requested_downgrade
 from etcd_operator.controllers.cluster.state.desired.revision import is_rendering_outdated
 from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
-from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import sentences
@@ -56,6 +54,15 @@ def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
     )
 
 
+def is_restarting_members(state: ClusterState) -> bool:
+    """Whether a rolling restart is in progress. It lasts until the last restarted member has recovered."""
+    if not state.desired.bootstrapped:
+        return False
+    if state.desired.is_rolling_out or members_to_restart(state):
+        return True
+    return any(is_restarting(state, member) for member in state.membership.members)
+
+
 def _missed_new_ca(state: ClusterState, member: MemberState) -> bool:
     """Whether the member rejects the new CA, which means that its pod started with an outdated CA bundle."""
     rotating_ca, pod = state.rotating_ca, member.pod
@@ -69,7 +76,7 @@ def _missed_new_ca(state: ClusterState, member: MemberState) -> bool:
 def restart_next_member(state: ClusterState) -> Plan | None:
     """Return the next step of the rolling restart."""
     member = next_to_restart(state)
-    if member is None or restart_blocker(state, member):
+    if member is None or restart_blocker(state, member, _restart_action(state)):
         return None
     plan = _next_restart_step(state, member)
     if plan is None:
@@ -95,12 +102,9 @@ def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
 def next_to_restart(state: ClusterState) -> MemberState | None:
     """Return the member that is restarting or restarts next, or `None` if there is none.
 
-    This is the first unblocked member in restart order, or the first member if all are blocked. During a membership
-    change, only members whose etcd cannot start are restarted, because the restart may allow them to join.
+    This is the first unblocked member in restart order, or the first member if all are blocked.
     """
     pending_members = members_to_restart(state)
-    if state.membership.confirmed and not restart_precedes_scale_up(state) and describe_membership_change(state):
-        pending_members = tuple(member for member in pending_members if member.cannot_run)
     if not pending_members:
         return None
     desired, leader = state.desired, state.membership.leader
@@ -113,11 +117,16 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
             desired.names.ordinal(member.name) or 0,
         ),
     )
-    return next((member for member in order if not restart_blocker(state, member)), order[0])
+    action = _restart_action(state)
+    return next((member for member in order if not restart_blocker(state, member, action)), order[0])
 
 
-def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
-    """Return why the member must not restart now, or `None` if it may.
+def _restart_action(state: ClusterState) -> Action:
+    return Action.RESTART_MEMBER_BEFORE_SCALE_UP if restart_precedes_scale_up(state) else Action.RESTART_MEMBER
+
+
+def restart_blocker(state: ClusterState, member: MemberState, action: Action) -> str | None:
+    """Return why the member must not stop for the action now, or `None` if it may.
 
     A member whose etcd cannot start may restart although others are unhealthy: it serves no clients, and a restart may
     fix it. Even so, a second member gets a new spec only after the first member works with that spec. A member with a
@@ -131,22 +140,12 @@ def restart_blocker(state: ClusterState, member: MemberState) -> str | None:
             return blocker  # An outdated pod can still restart with its current version.
     if member.cannot_run:
         return _unproven_spec_blocker(state, member)
-    if member.is_defragmenting:
+    if member.is_in_maintenance:
         return member.unhealthy_message
-    if state.membership.has_corruption_alarm:
-        return "The CORRUPT alarm is active."
-    if state.membership.fences:
-        return FENCED_MESSAGE
     if state.version_mismatch and state.desired.revision_of(member.name) != state.desired.target_revision:
         return state.version_mismatch
-    for other in state.membership.members:
-        if other is not member and not other.healthy:
-            return other.unhealthy_message
-        if other is not member and not is_caught_up(state, other):
-            return f"Member {other.name} is catching up."
-        if other is not member and not other.is_pod_ready:
-            return f"Member {other.name} is not an endpoint of the Service yet."
-    return None if state.membership.confirmed else "The operator cannot reach a quorum."
+    gate_blocker = find_blocker(state, action, exempt=member)
+    return gate_blocker.message if gate_blocker else None
 
 
 def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str | None:
@@ -244,13 +243,13 @@ def _restart_reported_since(state: ClusterState) -> datetime | None:
 
 def describe_rolling_restart(state: ClusterState) -> str | None:
     """Describe the progress of the rolling restart, or return `None` if there is none."""
-    desired, members = state.desired, state.membership.members
+    members = state.membership.members
     pending_members = members_to_restart(state)
     unready_members = [member for member in members if member not in pending_members and is_restarting(state, member)]
-    if not desired.bootstrapped or not (pending_members or unready_members or desired.log_index):
+    if not is_restarting_members(state):
         return None
     message = _restart_summary(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
-    if not pending_members and not unready_members:
+    if state.desired.log_index and not pending_members and not unready_members:
         return f"{message} Waiting until each member has saved a Raft snapshot, which the upgrade requires."
     if unready_members:
         return sentences(
@@ -259,7 +258,7 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
     member = next_to_restart(state)
     if member is None:
         return message
-    if reason := restart_blocker(state, member):
+    if reason := restart_blocker(state, member, _restart_action(state)):
         return f"{message} Member {member.name} cannot restart yet. {reason}"
     return f"{message} Member {member.name} is restarting."
 

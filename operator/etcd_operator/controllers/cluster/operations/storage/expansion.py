@@ -17,11 +17,11 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Plan,
     Step,
 )
+from etcd_operator.controllers.cluster.operations.gates import Action, OperationName, find_unfinished_operation
 from etcd_operator.controllers.cluster.operations.membership.changes import (
     delete_removed_member_pod,
     describe_membership_change,
     desired_member_names,
-    is_caught_up,
     missing_members,
     plan_member_removal,
 )
@@ -52,6 +52,13 @@ EXPANSION_RETRY_INTERVAL = timedelta(minutes=5)
 RESIZE_ERRORS = {"ControllerResizeError", "NodeResizeError"}
 #: Values in a claim's allocatedResourceStatuses that mean that the expansion can never succeed.
 INFEASIBLE_RESIZE_STATUSES = {"ControllerResizeInfeasible", "NodeResizeInfeasible"}
+
+
+def is_expanding(state: ClusterState) -> bool:
+    """Whether a claim or the claim template has yet to reach `spec.storage.size`."""
+    if not state.desired.bootstrapped:
+        return False
+    return bool(_small_claims(state) or _expanding_claims(state)) or _is_template_small(state)
 
 
 def expand_volumes(state: ClusterState) -> Plan | None:
@@ -174,11 +181,9 @@ def wait_for_expansion(state: ClusterState) -> Plan | None:
 
 def describe_expansion(state: ClusterState) -> str | None:
     """Describe the progress of the volume expansion, or return `None` if there is none."""
-    if not state.desired.bootstrapped:
+    if not is_expanding(state):
         return None
     claims, small, expanding_claims = _claims(state), _small_claims(state), _expanding_claims(state)
-    if not small and not expanding_claims and not _is_template_small(state):
-        return None
     members = desired_member_names(state)
     done = sum(member in claims and member not in small and member not in expanding_claims for member in members)
     message = f"Expanding volumes to {_desired_size(state)}: {done} of {len(members)} done."
@@ -201,7 +206,7 @@ def describe_expansion_problem(state: ClusterState) -> str | None:
         return None
     if stuck := _full_volume_problem(state):
         return stuck
-    if describe_membership_change(state):
+    if state.is_active(OperationName.MEMBERSHIP_CHANGE):
         return None
     for claim in _expanding_claims(state).values():
         if failure := _resize_failure(claim):
@@ -350,11 +355,15 @@ def _waits_for_other_operation(state: ClusterState) -> bool:
 
     If an undersized volume is full, it may be what blocks those operations. Then only member additions come first.
     """
-    small = _small_claims(state)
-    if any(member.is_disk_full and member.name in small for member in state.membership.members):
+    if _has_full_small_volume(state):
         joining = [learner for learner in state.membership.learners if not learner.is_disk_full]
         return bool(missing_members(state) or joining)
-    return bool(describe_membership_change(state) or describe_rolling_restart(state))
+    return find_unfinished_operation(state, Action.REPLACE_VOLUME) is not None
+
+
+def _has_full_small_volume(state: ClusterState) -> bool:
+    small = _small_claims(state)
+    return any(member.is_disk_full and member.name in small for member in state.membership.members)
 
 
 def _replacement_blocker(state: ClusterState, member: MemberState) -> str | None:
@@ -363,10 +372,11 @@ def _replacement_blocker(state: ClusterState, member: MemberState) -> str | None
     A member with a full volume serves no clients, but the others must still have all of its data. Otherwise its volume
     could not be deleted after the removal, and would block the replacement indefinitely.
     """
+    action = Action.REPLACE_FULL_VOLUME if _has_full_small_volume(state) else Action.REPLACE_VOLUME
     if not member.is_disk_full:
-        return restart_blocker(state, member)
+        return restart_blocker(state, member, action)
     others = tuple(candidate for candidate in state.membership.members if candidate is not member)
-    return restart_blocker(state, member) or _replication_problem(state, others)
+    return restart_blocker(state, member, action) or _replication_problem(state, others)
 
 
 def _replication_problem(state: ClusterState, members: tuple[MemberState, ...]) -> str | None:
@@ -379,7 +389,7 @@ def _replication_problem(state: ClusterState, members: tuple[MemberState, ...]) 
             continue
         if not member.healthy:
             return member.unhealthy_message
-        if not is_caught_up(state, member):
+        if not state.membership.is_caught_up(member):
             return f"Member {member.name} is catching up."
     return None if state.membership.confirmed else "The quorum is not confirmed."
 

@@ -12,9 +12,9 @@ from datetime import UTC, datetime, timedelta
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.common.volume_pod import CLEANUP_CONTAINER, build_cleanup_pod
-from etcd_operator.controllers.cluster.operations.membership.changes import missing_members, surplus_members
+from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
+from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.volumes import format_old_data, old_data
 from etcd_operator.core.helper.pod import Purpose, task_of
@@ -169,27 +169,9 @@ def _directories_to_delete(state: ClusterState, member: MemberState) -> tuple[st
 
 
 def _is_cleanup_safe(state: ClusterState, target: MemberState) -> bool:
-    """Whether the cluster has exactly the desired members, all are healthy, and no operation needs old data.
-
-    `target` may be unhealthy if its volume is full, because the old data may be the cause.
-    """
-    desired, members = state.desired, state.membership
-    if state.observed.cluster.spec.paused or not desired.bootstrapped or members.quorum is not Quorum.HEALTHY:
+    """Whether nothing can need the old data. `target` may be unhealthy if its volume is full, as that may be why."""
+    exempt = target if target.has_problem(Reason.DISK_FULL) else None
+    if state.is_blocked(Scope.DATA_OPERATIONS) or find_blocker(state, Action.DELETE_OLD_DATA, exempt=exempt):
         return False
-    if state.is_blocked(Scope.DATA_OPERATIONS):
-        return False
-    if missing_members(state) or surplus_members(state) or members.learners or not members.confirmed:
-        return False
-    if members.has_corruption_alarm or members.fences or desired.is_recovering:
-        return False
-    if desired.restore is not None and desired.restore.phase != "Failed":
-        return False  # The restore is writing new data directories or reading old ones.
-    if desired.restored is not None and desired.restored.phase not in ("Completed", "Failed"):
-        return False  # A rollback would need the old data.
-    is_full = target.has_problem(Reason.DISK_FULL)
-    return all(_is_serving(state, member) or (member is target and is_full) for member in members.members)
-
-
-def _is_serving(state: ClusterState, member: MemberState) -> bool:
-    ready = member.pod is not None and not member.pod.is_terminating and member.pod.is_ready
-    return ready and member.healthy and not state.desired.member_record(member.name).joining
+    others = (member for member in state.membership.members if member is not exempt)
+    return not any(state.desired.member_record(member.name).joining for member in others)

@@ -20,8 +20,7 @@ from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Plan
-from etcd_operator.controllers.cluster.operations.membership.changes import describe_membership_change
-from etcd_operator.controllers.cluster.operations.rollout.restart import members_to_restart
+from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.tls import issuance
 from etcd_operator.controllers.cluster.operations.tls.issuer import offered_ca, requested_issuer
 from etcd_operator.controllers.cluster.resources.secrets import (
@@ -36,7 +35,6 @@ from etcd_operator.controllers.cluster.state.access_control import allowed_ident
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, Phase, StoredCA
 from etcd_operator.controllers.cluster.state.clients import clients_by_name
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, signing_ca
@@ -85,7 +83,7 @@ def rotate_cas(state: ClusterState) -> Plan | None:
 
 
 def _begin(state: ClusterState, sides: tuple[Side, ...]) -> Plan | None:
-    if rotation_blocker(state):
+    if find_blocker(state, Action.ROTATE_CA):
         return None
     for side in sides:
         current = signing_ca(state.observed, state.desired, side)
@@ -133,26 +131,6 @@ def ca_rotation_reason(state: ClusterState, side: Side) -> str | None:
     return f"The CA expires at {info.not_after:%Y-%m-%d %H:%M} UTC." if state.observed.at >= renewal_time else None
 
 
-def rotation_blocker(state: ClusterState) -> str | None:
-    """Return why the cluster is not stable enough for a rotation to proceed, or `None` if it is."""
-    if message := describe_membership_change(state):
-        return message
-    if pending_members := members_to_restart(state):
-        return f"Member {pending_members[0].name} must restart first."
-    if state.desired.is_rolling_out:
-        return "The members must first restart for a spec change."
-    if not state.membership.confirmed:
-        return "The operator cannot reach a quorum."
-    if state.membership.fences:
-        return FENCED_MESSAGE
-    for member in state.membership.members:
-        if not member.healthy:
-            return member.unhealthy_message
-        if not member.is_pod_ready:
-            return f"Member {member.name} is not ready yet."
-    return None
-
-
 def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
     """Return what the next phase is waiting for, or `None` if it may begin."""
     if message := _member_blocker(state, rotating_ca):
@@ -172,8 +150,8 @@ def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None
 
 def _member_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
     """Return why the members and their Secrets have not reached the current phase, or `None` if they have."""
-    if message := rotation_blocker(state):
-        return message
+    if blocker := find_blocker(state, Action.ROTATE_CA):
+        return blocker.message
     has_issuer = isinstance(rotating_ca.signer, IssuerCA)
     if (has_issuer or rotating_ca.phase is not Phase.DROP) and not _is_issued(state, rotating_ca):
         return "The Secrets are being updated."
@@ -312,7 +290,8 @@ def describe_ca_rotation(state: ClusterState) -> str | None:
         return sentences(f"Rotating the {rotating_ca.side} CA.", activity, detail)
     for side in ROTATION_ORDER:
         if reason := ca_rotation_reason(state, side):
-            return sentences(f"A rotation of the {side} CA is pending.", reason, rotation_blocker(state))
+            blocker = find_blocker(state, Action.ROTATE_CA)
+            return sentences(f"A rotation of the {side} CA is pending.", reason, blocker.message if blocker else None)
     return None
 
 

@@ -43,7 +43,7 @@ def stop_copied_workloads(state: ClusterState) -> Plan | None:
     already run here and is not stopped, because the operator's own cluster domain setting may be wrong.
     """
     observed, names = state.observed, state.observed.names
-    if state.blocker is None or state.blocker.reason != Reason.COPIED_DATA:
+    if state.preflight_problem is None or state.preflight_problem.reason != Reason.COPIED_DATA:
         return None
     if observed.cluster.status.bootstrap or observed.cluster.spec.paused or state.desired.in_memory:
         return None
@@ -60,14 +60,14 @@ def stop_copied_workloads(state: ClusterState) -> Plan | None:
 
 def halt_when_blocked(state: ClusterState) -> Plan | None:
     """Change nothing while a preflight problem makes every other rule unsafe."""
-    if state.blocker is not None and state.blocker.scope is Scope.EVERYTHING:
-        return Plan(waiting=state.blocker.message)
+    if state.preflight_problem is not None and state.preflight_problem.scope is Scope.EVERYTHING:
+        return Plan(waiting=state.preflight_problem.message)
     return None
 
 
 def wait_for_blocker(state: ClusterState) -> Plan | None:
     """Keep polling while a preflight problem lasts. No watch event reports the deletion of another owner's object."""
-    return Plan(waiting=state.blocker.message) if state.blocker else None
+    return Plan(waiting=state.preflight_problem.message) if state.preflight_problem else None
 
 
 def wait_when_paused(state: ClusterState) -> Plan | None:

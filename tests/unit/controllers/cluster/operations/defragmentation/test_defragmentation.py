@@ -132,7 +132,7 @@ def test_invalid_window_is_reported_and_never_opens() -> None:
     ("observed", "cause"),
     [
         (cluster(paused=True), "paused"),
-        (down(cluster(), "a-2"), "not healthy: a-2"),
+        (down(cluster(), "a-2"), "Pod a-2 is missing"),
         (with_pod(cluster(), "a-2", ready=False), "a-2 is not an endpoint"),
         (with_reports(cluster(), "a-0", raft_index=10**6, raft_applied_index=10**6), "a-1 is catching up"),
         (replace(cluster(), is_backup_running=True), "A backup is running"),

@@ -13,6 +13,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Plan,
     RemoveMember,
 )
+from etcd_operator.controllers.cluster.operations.gates import Action
 from etcd_operator.controllers.cluster.operations.healing.corruption import disarm_stale_alarms
 from etcd_operator.controllers.cluster.operations.rollout.restart import restart_blocker
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -108,7 +109,8 @@ def test_anonymous_alarm_removes_member_with_minority_hash() -> None:
 def test_corruption_alarm_blocks_restarts() -> None:
     """The kubelet still reports members as ready for a few seconds after the alarm."""
     observed = with_alarms({}, "alarm:CORRUPT")
-    assert "CORRUPT alarm" in (restart_blocker(make_state(observed), make_state(observed).membership.members[1]) or "")
+    state = make_state(observed)
+    assert "CORRUPT alarm" in (restart_blocker(state, state.membership.members[1], Action.RESTART_MEMBER) or "")
 
 
 def test_anonymous_alarm_is_disarmed_when_hashes_match() -> None:

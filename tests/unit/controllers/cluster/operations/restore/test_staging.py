@@ -10,6 +10,7 @@ import pytest
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, CheckApply, Delete
+from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.operations.restore.request import (
     hash_restore_request,
     pending_restore_request,
@@ -21,7 +22,6 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.resources.records import Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability, Observation, Placement, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.volumes import volume_annotations
 from etcd_operator.core.backup.restorable import not_found_problem
@@ -500,7 +500,7 @@ def test_restore_recorded_on_claims_is_not_repeated() -> None:
     desired = replace(make_desired(), restore_history=frozenset({"one"}))
     assert volume_annotations(desired, "a-0", "1")[n.RESTORE_HISTORY] == "one"
     observed = annotated(with_restore_request(observation()), "claims", "data-a-0", restore_history="one")
-    assert pending_restore_request(ClusterState.of(observed)) is None
+    assert pending_restore_request(derive_state(observed)) is None
     assert (plan_for(observed).rule, progress(observed).phase) == ("record_volumes", "Completed")
 
 

@@ -1,0 +1,220 @@
+"""The table of what waits for what. A rule asks `find_blocker` before it disturbs the cluster.
+
+A gate lists the operations that must have finished, and what the cluster must be like. A check that concerns only one
+operation, such as the free space for a second database file, stays in that operation's package.
+
+The table must have no cycle, or two operations could wait for each other forever. A unit test checks that. The
+documentation's page "What waits for what" is generated from this module.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, StrEnum
+
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
+from etcd_operator.controllers.cluster.state.members import MemberState
+
+
+class OperationName(StrEnum):
+    """The operations, as messages call them."""
+
+    BOOTSTRAP = "bootstrap"
+    RESTORE = "restore"
+    RECOVERY = "quorum recovery"
+    EXPANSION = "volume expansion"
+    MEMBERSHIP_CHANGE = "membership change"
+    CA_ROTATION = "CA rotation"
+    DOWNGRADE = "downgrade"
+    RESTART = "rolling restart"
+    DEFRAGMENTATION = "defragmentation"
+    HIBERNATION = "hibernation"
+    HEALING = "healing"
+    CLEANUP = "deletion of old data"
+
+
+class Need(Enum):
+    """What a gate can require of the cluster."""
+
+    NOT_PAUSED = "`spec.paused` is false"
+    NOT_HIBERNATED = "the cluster is not hibernated"
+    NO_CORRUPTION = "no CORRUPT alarm is active"
+    NO_FENCE = "no fence is active"
+    NO_MAINTENANCE = "no member is being defragmented"
+    HEALTHY = "all members are healthy"
+    CAUGHT_UP = "no member lags behind the leader"
+    READY = "all member pods are ready"
+    QUORUM = "a quorum responds"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Gate:
+    """What one action of an operation waits for. The first entry that applies is reported, `waits_for` first.
+
+    Attributes:
+        action: What the gate guards. If that is done to one member, `needs` applies to the other members.
+        note: Why the gate differs from the others.
+    """
+
+    operation: OperationName
+    action: str
+    waits_for: tuple[OperationName, ...] = ()
+    needs: tuple[Need, ...] = ()
+    note: str = ""
+
+
+#: The cluster accepts writes, and can lose one member without interrupting its clients.
+_STABLE = (Need.NO_CORRUPTION, Need.NO_FENCE, Need.HEALTHY, Need.CAUGHT_UP, Need.READY, Need.QUORUM)
+#: The operations that create or replace the cluster's data.
+_DATA_OPERATIONS = (OperationName.BOOTSTRAP, OperationName.RESTORE, OperationName.RECOVERY)
+#: The operations that change the members or their pods.
+_MEMBER_OPERATIONS = (
+    OperationName.EXPANSION,
+    OperationName.MEMBERSHIP_CHANGE,
+    OperationName.CA_ROTATION,
+    OperationName.DOWNGRADE,
+    OperationName.RESTART,
+)
+
+
+class Action(Enum):
+    """The actions that have a gate."""
+
+    RESTART_MEMBER = Gate(
+        operation=OperationName.RESTART,
+        action="Restart a member",
+        waits_for=(OperationName.MEMBERSHIP_CHANGE,),
+        needs=_STABLE,
+        note="A member whose etcd cannot start is restarted at once, because the restart may fix it.",
+    )
+    RESTART_MEMBER_BEFORE_SCALE_UP = Gate(
+        operation=OperationName.RESTART,
+        action="Restart a member while a scale-up has not begun",
+        needs=_STABLE,
+        note="The scale-up waits instead, so that new members start with the new spec.",
+    )
+    ROTATE_CA = Gate(
+        operation=OperationName.CA_ROTATION,
+        action="Begin a phase of a CA rotation",
+        waits_for=(OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
+        needs=(Need.NO_FENCE, Need.HEALTHY, Need.READY, Need.QUORUM),
+    )
+    ENABLE_DOWNGRADE = Gate(
+        operation=OperationName.DOWNGRADE,
+        action="Enable a downgrade in etcd",
+        waits_for=(OperationName.RESTORE, OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
+        needs=(Need.NO_CORRUPTION, Need.NO_FENCE, Need.HEALTHY, Need.QUORUM),
+    )
+    REPLACE_VOLUME = Gate(
+        operation=OperationName.EXPANSION,
+        action="Replace a member whose volume cannot expand",
+        waits_for=(OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
+        needs=_STABLE,
+    )
+    REPLACE_FULL_VOLUME = Gate(
+        operation=OperationName.EXPANSION,
+        action="Replace such a member while a volume is full",
+        needs=_STABLE,
+        note="The full volume may be what blocks the other operations.",
+    )
+    DEFRAGMENT = Gate(
+        operation=OperationName.DEFRAGMENTATION,
+        action="Defragment the next member",
+        waits_for=(
+            *_DATA_OPERATIONS,
+            OperationName.RESTART,
+            OperationName.DOWNGRADE,
+            OperationName.MEMBERSHIP_CHANGE,
+            OperationName.EXPANSION,
+        ),
+        needs=(Need.NOT_PAUSED, Need.NOT_HIBERNATED, *_STABLE),
+    )
+    RESOLVE_NOSPACE = Gate(
+        operation=OperationName.DEFRAGMENTATION,
+        action="Defragment during a NOSPACE alarm, and disarm it",
+        waits_for=(*_DATA_OPERATIONS, OperationName.RESTART),
+        needs=(Need.NOT_PAUSED, Need.NOT_HIBERNATED, *(need for need in _STABLE if need is not Need.READY)),
+        note="Other operations may need writes to finish. A restart comes first, because it may raise the quota.",
+    )
+    DELETE_OLD_DATA = Gate(
+        operation=OperationName.CLEANUP,
+        action="Delete old data from a volume",
+        waits_for=(*_DATA_OPERATIONS, OperationName.MEMBERSHIP_CHANGE),
+        needs=(Need.NOT_PAUSED, Need.NO_CORRUPTION, Need.NO_FENCE, Need.HEALTHY, Need.READY, Need.QUORUM),
+    )
+    HIBERNATE = Gate(
+        operation=OperationName.HIBERNATION,
+        action="Hibernate",
+        waits_for=(*_DATA_OPERATIONS, *_MEMBER_OPERATIONS, OperationName.DEFRAGMENTATION),
+        needs=(Need.HEALTHY, Need.QUORUM),
+    )
+    FORCE_HIBERNATION = Gate(
+        operation=OperationName.HIBERNATION,
+        action="Hibernate with `Forced`",
+        waits_for=(*_DATA_OPERATIONS, *_MEMBER_OPERATIONS),
+        needs=(Need.NO_MAINTENANCE,),
+        note="All members resume from one pod template, so no change may be half done.",
+    )
+    HEAL_MEMBER = Gate(
+        operation=OperationName.HEALING,
+        action="Replace or restart a member that stays unhealthy",
+        waits_for=(OperationName.HIBERNATION,),
+        needs=(Need.NOT_PAUSED, Need.NO_CORRUPTION),
+        note="Members that resume from hibernation have their own grace period.",
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Blocker:
+    """The entry of a gate that applies. Decisions use `cause`, and the status shows `message`."""
+
+    cause: OperationName | Need
+    message: str
+
+
+def find_blocker(state: ClusterState, action: Action, *, exempt: MemberState | None = None) -> Blocker | None:
+    """Return why the action must wait, or `None` if it may proceed. The needs do not apply to the member `exempt`."""
+    if blocker := find_unfinished_operation(state, action):
+        return blocker
+    blockers = (check_need(state, need, exempt=exempt) for need in action.value.needs)
+    return next(filter(None, blockers), None)
+
+
+def find_unfinished_operation(state: ClusterState, action: Action) -> Blocker | None:
+    """Return the first operation that the action waits for, or `None` if none of them is active."""
+    for operation in action.value.waits_for:
+        if state.is_active(operation):
+            return Blocker(operation, f"The {operation} must finish first.")
+    return None
+
+
+def check_need(state: ClusterState, need: Need, *, exempt: MemberState | None = None) -> Blocker | None:
+    """Return a blocker if the cluster does not meet the need, otherwise `None`."""
+    members = [member for member in state.membership.members if member is not exempt]
+    messages = _describe_unmet_need(state, need, members)
+    return Blocker(need, messages[0]) if messages else None
+
+
+def _describe_unmet_need(state: ClusterState, need: Need, members: Sequence[MemberState]) -> list[str]:
+    membership = state.membership
+    match need:
+        case Need.NOT_PAUSED:
+            return ["The cluster is paused."] if state.observed.cluster.spec.paused else []
+        case Need.NOT_HIBERNATED:
+            return ["The cluster is hibernated."] if state.desired.is_hibernated else []
+        case Need.NO_CORRUPTION:
+            return ["The CORRUPT alarm is active."] if membership.has_corruption_alarm else []
+        case Need.NO_FENCE:
+            return [FENCED_MESSAGE] if membership.fences else []
+        case Need.NO_MAINTENANCE:
+            return [member.maintenance.message for member in members if member.maintenance]
+        case Need.HEALTHY:
+            return [member.unhealthy_message for member in members if not member.healthy]
+        case Need.CAUGHT_UP:
+            lagging = [member for member in members if not membership.is_caught_up(member)]
+            return [f"Member {member.name} is catching up." for member in lagging]
+        case Need.READY:
+            unready = [member for member in members if not member.is_pod_ready]
+            return [f"Member {member.name} is not an endpoint of the Service yet." for member in unready]
+        case Need.QUORUM:
+            return [] if membership.confirmed else ["The operator cannot reach a quorum."]

@@ -1,0 +1,60 @@
+"""Tests for the table of what waits for what."""
+
+from collections import defaultdict
+from graphlib import TopologicalSorter
+
+import pytest
+
+from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
+from etcd_operator.controllers.cluster.state.observation import Observation
+from support.builders import answer, down, make_desired, make_state, observation, with_answer, with_pod, with_spec
+
+
+def cause(observed: Observation, action: Action) -> OperationName | Need | None:
+    blocker = find_blocker(make_state(observed), action)
+    return blocker.cause if blocker else None
+
+
+def lagging() -> Observation:
+    observed = with_answer(
+        observation(), "a-0", answer(make_desired(), "a-0", raft_index=5000, raft_applied_index=5000)
+    )
+    return with_answer(observed, "a-1", answer(make_desired(), "a-1", raft_index=5000, raft_applied_index=5000))
+
+
+def unready() -> Observation:
+    return with_pod(observation(), "a-2", ready=False)
+
+
+def test_operations_cannot_wait_for_each_other_in_a_cycle() -> None:
+    waits_for: dict[OperationName, set[OperationName]] = defaultdict(set)
+    for action in Action:
+        waits_for[action.value.operation].update(action.value.waits_for)
+    TopologicalSorter(waits_for).prepare()  # Raises CycleError, which names the operations.
+
+
+@pytest.mark.parametrize("action", Action)
+def test_healthy_cluster_passes_every_gate(action: Action) -> None:
+    assert cause(observation(), action) is None
+
+
+def test_operation_is_reported_before_a_need() -> None:
+    scaling = with_spec(down(observation(), "a-2"), members=5)
+    assert cause(scaling, Action.ROTATE_CA) is OperationName.MEMBERSHIP_CHANGE
+
+
+def test_needs_do_not_apply_to_the_exempt_member() -> None:
+    state = make_state(down(observation(), "a-2"))
+    first, _, stopped = state.membership.members
+    assert find_blocker(state, Action.RESTART_MEMBER, exempt=stopped) is None
+    assert find_blocker(state, Action.RESTART_MEMBER, exempt=first) is not None
+
+
+@pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.REPLACE_VOLUME])
+def test_action_waits_for_a_lagging_member(action: Action) -> None:
+    assert cause(lagging(), action) is Need.CAUGHT_UP
+
+
+@pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.ROTATE_CA, Action.DELETE_OLD_DATA])
+def test_action_waits_for_an_unready_pod(action: Action) -> None:
+    assert cause(unready(), action) is Need.READY
