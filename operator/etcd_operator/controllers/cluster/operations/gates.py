@@ -97,7 +97,7 @@ class Action(Enum):
         operation=OperationName.CA_ROTATION,
         action="Begin a phase of a CA rotation",
         waits_for=(OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
-        needs=(Need.NO_FENCE, Need.HEALTHY, Need.READY, Need.QUORUM),
+        needs=_STABLE,
     )
     ENABLE_DOWNGRADE = Gate(
         operation=OperationName.DOWNGRADE,

@@ -50,7 +50,7 @@ def test_needs_do_not_apply_to_the_exempt_member() -> None:
     assert find_blocker(state, Action.RESTART_MEMBER, exempt=first) is not None
 
 
-@pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.REPLACE_VOLUME])
+@pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.REPLACE_VOLUME, Action.ROTATE_CA])
 def test_action_waits_for_a_lagging_member(action: Action) -> None:
     assert cause(lagging(), action) is Need.CAUGHT_UP
 
@@ -58,3 +58,8 @@ def test_action_waits_for_a_lagging_member(action: Action) -> None:
 @pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.ROTATE_CA, Action.DELETE_OLD_DATA])
 def test_action_waits_for_an_unready_pod(action: Action) -> None:
     assert cause(unready(), action) is Need.READY
+
+
+def test_ca_rotation_does_not_begin_during_a_corruption_alarm() -> None:
+    alarmed = with_answer(observation(), "a-0", answer(make_desired(), "a-0", errors=("alarm:CORRUPT",)))
+    assert cause(alarmed, Action.ROTATE_CA) is Need.NO_CORRUPTION
