@@ -103,7 +103,7 @@ class Action(Enum):
         operation=OperationName.DOWNGRADE,
         action="Enable a downgrade in etcd",
         waits_for=(OperationName.RESTORE, OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
-        needs=(Need.NO_CORRUPTION, Need.NO_FENCE, Need.HEALTHY, Need.QUORUM),
+        needs=_STABLE,
     )
     REPLACE_VOLUME = Gate(
         operation=OperationName.EXPANSION,

@@ -50,12 +50,18 @@ def test_needs_do_not_apply_to_the_exempt_member() -> None:
     assert find_blocker(state, Action.RESTART_MEMBER, exempt=first) is not None
 
 
-@pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.REPLACE_VOLUME, Action.ROTATE_CA])
+@pytest.mark.parametrize(
+    "action",
+    [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.REPLACE_VOLUME, Action.ROTATE_CA, Action.ENABLE_DOWNGRADE],
+)
 def test_action_waits_for_a_lagging_member(action: Action) -> None:
     assert cause(lagging(), action) is Need.CAUGHT_UP
 
 
-@pytest.mark.parametrize("action", [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.ROTATE_CA, Action.DELETE_OLD_DATA])
+@pytest.mark.parametrize(
+    "action",
+    [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.ROTATE_CA, Action.DELETE_OLD_DATA, Action.ENABLE_DOWNGRADE],
+)
 def test_action_waits_for_an_unready_pod(action: Action) -> None:
     assert cause(unready(), action) is Need.READY
 
