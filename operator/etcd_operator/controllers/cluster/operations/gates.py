@@ -146,7 +146,9 @@ class Action(Enum):
         operation=OperationName.HIBERNATION,
         action="Hibernate",
         waits_for=(*_DATA_OPERATIONS, *_MEMBER_OPERATIONS, OperationName.DEFRAGMENTATION),
-        needs=(Need.HEALTHY, Need.QUORUM),
+        needs=(Need.HEALTHY, Need.CAUGHT_UP, Need.QUORUM),
+        note="A volume can be lost during the hibernation, so every member must have all data. A fenced cluster may "
+        "hibernate, although its pods are not ready.",
     )
     FORCE_HIBERNATION = Gate(
         operation=OperationName.HIBERNATION,

@@ -52,7 +52,14 @@ def test_needs_do_not_apply_to_the_exempt_member() -> None:
 
 @pytest.mark.parametrize(
     "action",
-    [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.REPLACE_VOLUME, Action.ROTATE_CA, Action.ENABLE_DOWNGRADE],
+    [
+        Action.RESTART_MEMBER,
+        Action.DEFRAGMENT,
+        Action.REPLACE_VOLUME,
+        Action.ROTATE_CA,
+        Action.ENABLE_DOWNGRADE,
+        Action.HIBERNATE,
+    ],
 )
 def test_action_waits_for_a_lagging_member(action: Action) -> None:
     assert cause(lagging(), action) is Need.CAUGHT_UP
