@@ -141,6 +141,7 @@ class Action(Enum):
         action="Delete old data from a volume",
         waits_for=(*_DATA_OPERATIONS, OperationName.MEMBERSHIP_CHANGE),
         needs=(Need.NOT_PAUSED, Need.NO_CORRUPTION, Need.NO_FENCE, Need.HEALTHY, Need.READY, Need.QUORUM),
+        note="A lagging member does not count, because the deletion stops no member and frees space.",
     )
     HIBERNATE = Gate(
         operation=OperationName.HIBERNATION,

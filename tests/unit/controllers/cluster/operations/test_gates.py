@@ -76,3 +76,7 @@ def test_action_waits_for_an_unready_pod(action: Action) -> None:
 def test_ca_rotation_does_not_begin_during_a_corruption_alarm() -> None:
     alarmed = with_answer(observation(), "a-0", answer(make_desired(), "a-0", errors=("alarm:CORRUPT",)))
     assert cause(alarmed, Action.ROTATE_CA) is Need.NO_CORRUPTION
+
+
+def test_old_data_is_deleted_while_a_member_lags() -> None:
+    assert cause(lagging(), Action.DELETE_OLD_DATA) is None
