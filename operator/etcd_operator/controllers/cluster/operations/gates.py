@@ -85,7 +85,8 @@ class Action(Enum):
         action="Restart a member",
         waits_for=(OperationName.MEMBERSHIP_CHANGE,),
         needs=_STABLE,
-        note="A member whose etcd cannot start is restarted at once, because the restart may fix it.",
+        note="A member whose etcd cannot start is restarted at once, because the restart may fix it. The "
+        "staging of a restore does not count, because it may need the new spec.",
     )
     RESTART_MEMBER_BEFORE_SCALE_UP = Gate(
         operation=OperationName.RESTART,
@@ -98,6 +99,7 @@ class Action(Enum):
         action="Begin a phase of a CA rotation",
         waits_for=(OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
         needs=_STABLE,
+        note="The staging of a restore does not count, because the CA may expire before a stalled restore ends.",
     )
     ENABLE_DOWNGRADE = Gate(
         operation=OperationName.DOWNGRADE,
@@ -110,6 +112,7 @@ class Action(Enum):
         action="Replace a member whose volume cannot expand",
         waits_for=(OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART),
         needs=_STABLE,
+        note="The staging of a restore does not count, because it may need the larger volume.",
     )
     REPLACE_FULL_VOLUME = Gate(
         operation=OperationName.EXPANSION,

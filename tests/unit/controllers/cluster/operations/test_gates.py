@@ -1,11 +1,13 @@
 """Tests for the table of what waits for what."""
 
 from collections import defaultdict
+from dataclasses import replace
 from graphlib import TopologicalSorter
 
 import pytest
 
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
+from etcd_operator.controllers.cluster.resources.records import Restore
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import answer, down, make_desired, make_state, observation, with_answer, with_pod, with_spec
 
@@ -80,3 +82,22 @@ def test_ca_rotation_does_not_begin_during_a_corruption_alarm() -> None:
 
 def test_old_data_is_deleted_while_a_member_lags() -> None:
     assert cause(lagging(), Action.DELETE_OLD_DATA) is None
+
+
+@pytest.mark.parametrize(
+    ("action", "expected"),
+    [
+        (Action.RESTART_MEMBER, None),
+        (Action.ROTATE_CA, None),
+        (Action.REPLACE_VOLUME, None),
+        (Action.DEFRAGMENT, OperationName.RESTORE),
+        (Action.ENABLE_DOWNGRADE, OperationName.RESTORE),
+        (Action.DELETE_OLD_DATA, OperationName.RESTORE),
+        (Action.FORCE_HIBERNATION, OperationName.RESTORE),
+    ],
+)
+def test_staging_blocks_only_what_cannot_help_it(action: Action, expected: OperationName | None) -> None:
+    state = make_state(observation())
+    restore = Restore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
+    blocker = find_blocker(replace(state, desired=replace(state.desired, restore=restore)), action)
+    assert (blocker.cause if blocker else None) is expected
