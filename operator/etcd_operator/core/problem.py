@@ -3,6 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+#: A webhook can reject a write with a message of any length.
+MAX_CAUSE_CHARACTERS = 800
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Problem:

@@ -39,6 +39,7 @@ from etcd_operator.core.kube.conditions import (
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.shards import ShardAssignment
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.rejections import FailedWrites
 from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
 from etcd_operator.runtime.settings import Settings
 
@@ -150,6 +151,7 @@ class Memory:
     #: The monotonic time of the last status write, or of the first reconcile.
     status_changed_at: float = 0.0
     terminating: bool = False
+    failed_writes: FailedWrites = field(default_factory=FailedWrites)
     dependencies: tuple[Key, ...] = ()
     annotation_warnings: tuple[str, ...] = ()
     #: Since when every reconcile has failed with `TooLarge`.
@@ -178,6 +180,7 @@ class BaseController(ABC, Generic[MemoryT]):
     unknown_phase = "Degraded"
 
     def __init__(self, context: Context) -> None:
+        self._context = context
         self._kube = context.kube
         self._cache = context.cache
         self._events = context.events

@@ -14,7 +14,7 @@ from typing import Any, Literal, TypeVar, cast
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError, NotFound, Unavailable
-from etcd_operator.clients.kube.resources import ALL, Resource
+from etcd_operator.clients.kube.resources import BY_KIND, Resource
 from etcd_operator.controllers.backup.controller import EtcdBackupController
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
@@ -39,7 +39,6 @@ from support.fakes.context import make_context
 T = TypeVar("T")
 
 KEY = Key("EtcdCluster", "ns", "a")
-BY_KIND = {resource.kind: resource for resource in ALL}
 
 #: A fault injected at one write. With `between`, the write succeeds and Kubernetes and etcd run before the next one.
 Fault = Literal["crash before", "crash after", "fail before", "fail after", "between"]

@@ -269,6 +269,11 @@ class EtcdClusterSpec(ApiModel):
     """
 
     @property
+    def stops_when_unused(self) -> bool:
+        """Whether the members must stop as soon as no API server or backup uses them."""
+        return self.hibernation == "Enabled"
+
+    @property
     def defragments_automatically(self) -> bool:
         """The value of `defragmentation.automatic`. Off by default with one member, where it would cause an outage."""
         automatic = self.defragmentation.automatic

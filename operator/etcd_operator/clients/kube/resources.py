@@ -96,13 +96,12 @@ OWN_KINDS: Mapping[str, Resource] = {
 }
 
 ALL: tuple[Resource, ...] = tuple(value for value in list(globals().values()) if isinstance(value, Resource))
-_BY_KIND: Mapping[tuple[str, str], Resource] = {(item.api_version, item.kind): item for item in ALL}
+BY_KIND: Mapping[str, Resource] = {resource.kind: resource for resource in ALL}
 
 
 def resource_of(manifest: Manifest) -> Resource:
     """Look up the resource for a manifest's apiVersion and kind. Raises `LookupError` if it is not listed here."""
-    key = (manifest["apiVersion"], manifest["kind"])
-    try:
-        return _BY_KIND[key]
-    except KeyError:
-        raise LookupError(f"{key[0]} {key[1]} is not a kind that the operator handles") from None
+    resource = BY_KIND.get(manifest["kind"])
+    if resource is None or resource.api_version != manifest["apiVersion"]:
+        raise LookupError(f"{manifest['apiVersion']} {manifest['kind']} is not a kind that the operator handles")
+    return resource

@@ -57,7 +57,6 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._context = context
         self._observer = Observer(context)
 
     async def finalize(self, memory: MigrationMemory, raw: Manifest) -> Result:

@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Forbidden, Invalid
-from etcd_operator.controllers.cluster.execute.executor import execute_steps
+from etcd_operator.controllers.cluster.execute.executor import ClusterExecutor
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.model import Endpoint, MemberReport
 from etcd_operator.core.kube.names import Manifest
@@ -205,12 +205,13 @@ def test_event_is_recorded_for_a_change_that_timed_out_but_succeeded(world: Worl
 def unreachable_while_executing(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
     """Make the identity check before every etcd change time out."""
     acting = ContextVar("acting", default=False)
+    original_send = ClusterExecutor.send
     original_status = ModelClient.status
 
-    async def tracking_execute(*arguments: Any) -> None:
+    async def tracking_send(*arguments: Any) -> None:
         acting.set(True)
         try:
-            await execute_steps(*arguments)
+            await original_send(*arguments)
         finally:
             acting.set(False)
 
@@ -219,7 +220,7 @@ def unreachable_while_executing(monkeypatch: pytest.MonkeyPatch) -> pytest.Monke
             raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
         return await original_status(self, endpoint, **limits)
 
-    monkeypatch.setattr("etcd_operator.controllers.cluster.controller.reconciler.execute_steps", tracking_execute)
+    monkeypatch.setattr(ClusterExecutor, "send", tracking_send)
     monkeypatch.setattr(ModelClient, "status", status)
     return monkeypatch
 

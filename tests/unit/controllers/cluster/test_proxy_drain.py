@@ -13,11 +13,13 @@ from aiohttp.test_utils import TestServer
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import LeadershipLost
-from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
+from etcd_operator.controllers.cluster.execute.executor import ClusterExecutor
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, parse_backend_servers, servers_to_drain
 from etcd_operator.controllers.cluster.operations.common.steps import RemoveMember
 from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.rejections import FailedWrites
 from support.builders import answer, edited, make_desired, make_state, observation
+from support.fakes.context import make_context
 from support.proxies import proxied
 
 HEADER = "# pxname,svname,status,weight,addr"
@@ -139,8 +141,15 @@ async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
     client = EtcdClient(before_write=kube.require_leadership)
     etcd, proxies = SimpleNamespace(status=status, member_remove=client.member_remove), SimpleNamespace(drain=drain)
     endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in desired.members}
-    executor = Executor(kube, cast(Any, etcd), endpoints, desired.cluster_id, proxies=cast(Any, proxies))
+    executor = ClusterExecutor(
+        context=make_context(kube, etcd=etcd),
+        raw={},
+        failed_writes=FailedWrites(),
+        endpoints=endpoints,
+        cluster_id=desired.cluster_id,
+        proxies=cast(Any, proxies),
+    )
     step = RemoveMember(member="a-2", member_id=0x12, via_member="a-0", reason="")
     with pytest.raises(LeadershipLost):
-        await execute_steps(executor, {"metadata": {"namespace": "ns"}}, [step])
+        await executor.attempt(step)
     assert client.open_connections == 0

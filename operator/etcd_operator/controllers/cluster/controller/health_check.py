@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 
 #: The database size counts as changed when it crosses a multiple of this fraction of the quota.
@@ -21,13 +22,11 @@ class HealthCheck:
 
     __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_thresholds", "_turn")
 
-    def __init__(
-        self, endpoints: Mapping[str, Endpoint], answers: Mapping[str, MemberProbe], thresholds: Thresholds
-    ) -> None:
+    def __init__(self, endpoints: Mapping[str, Endpoint], state: ClusterState) -> None:
         self._endpoints = endpoints
-        self._thresholds = thresholds
-        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * thresholds.quota_bytes)
-        self._digests = {name: self._digest(answer) for name, answer in answers.items()}
+        self._thresholds = Thresholds.of(state)
+        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * self._thresholds.quota_bytes)
+        self._digests = {name: self._digest(answer) for name, answer in state.observed.answers.items()}
         self._turn = 0
 
     @property

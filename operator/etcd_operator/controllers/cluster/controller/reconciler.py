@@ -8,14 +8,13 @@ read.
 import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from functools import partial
-from textwrap import shorten
 
 import structlog
 
-from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import (
@@ -35,13 +34,7 @@ from etcd_operator.controllers.cluster.controller.polling import (
     progress_marker,
     schedule_polls,
 )
-from etcd_operator.controllers.cluster.execute.admission import run_check
-from etcd_operator.controllers.cluster.execute.executor import (
-    AcceptedMutations,
-    Executor,
-    NameConflictError,
-    execute_steps,
-)
+from etcd_operator.controllers.cluster.execute.executor import AcceptedMutations, ClusterExecutor
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.auth import tracks_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
@@ -49,35 +42,24 @@ from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, P
 from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
-from etcd_operator.controllers.cluster.operations.common.rejections import (
-    ETCD_TRANSIENT_SECONDS,
-    STATUS_WRITE,
-    TRANSIENT_SECONDS,
-    FailedWrites,
-    Write,
-    summarize,
-    write_of,
-)
+from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE, summarize
 from etcd_operator.controllers.cluster.operations.common.steps import Operation, Outcome, Plan, Step
-from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
 from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
 from etcd_operator.controllers.cluster.operations.findings import collect_findings
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
 from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS
-from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.state.observation import Observation, ResizeRejection
+from etcd_operator.controllers.cluster.state.observation import Observation, Refusals
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
-from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest, binding_namespaces
 from etcd_operator.core.kube.shards import referenced_cluster
-from etcd_operator.core.pki.inspection import PKIError
-from etcd_operator.core.problem import Problem
+from etcd_operator.core.rejections import FailedWrites
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
+from etcd_operator.runtime.executor import Failure
 
 log = structlog.get_logger(__name__)
 
@@ -85,8 +67,8 @@ log = structlog.get_logger(__name__)
 FINALIZE_POLL_SECONDS = 1.0
 #: If the members' responses are older than this, as after throttled reads, a plan with steps is made again.
 MAX_RESPONSE_AGE_SECONDS = 2.0
-
-WriteError = NameConflictError | PKIError | KubeError | EtcdError
+#: A refusal is dropped when its retry is overdue by this long, because no rule needs the write any more.
+REFUSAL_RETENTION = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -120,11 +102,12 @@ class ClusterMemory(Memory):
     namespace_terminating: bool = False
     #: Since when no binding has used the deleted cluster, in monotonic seconds.
     unbound_since: float | None = None
-    failed_writes: FailedWrites = field(default_factory=FailedWrites)
+    #: The generation of the spec for which `failed_writes` failed.
+    generation: int = 0
     etcd_requests: RecentRequests = field(default_factory=RecentRequests)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
-    #: Volume expansions that the API server rejected, by claim UID.
-    resize_rejections: dict[str, ResizeRejection] = field(default_factory=dict)
+    refusals: Refusals = field(default_factory=dict)
+    template_check: TemplateCheck = field(default_factory=TemplateCheck)
     #: Since when each member has been waiting for a pod from a new template.
     pods_awaited_since: dict[str, float] = field(default_factory=dict)
 
@@ -150,15 +133,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._pull_secrets = context.settings.agent_pull_secrets
-        self._etcd = context.etcd
         self._observer = Observer(context)
         self._clients = ClientObserver(
             context.kube, context.cache, namespaces=context.settings.watch_namespaces, clock=context.clock
         )
         self._finalizer = ClusterFinalizer(context)
         self._copies_finalizer = CopiesFinalizer(context.kube, context.events, self._clients, context.clock)
-        self._templates = TemplateCheck(context.kube, context.clock)
         self._fleet = Fleet(context)
 
     async def sync(self, memory: ClusterMemory, raw: Manifest) -> Result:
@@ -237,8 +217,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
 
     async def release(self, memory: ClusterMemory) -> None:
         self._observer.forget(memory.key.namespace, memory.key.name)
-        self._clients.forget(memory.key.namespace, memory.key.name)
-        self._templates.forget(memory.key.namespace, memory.key.name)
         self._fleet.forget(memory.key.namespace, memory.key.name)
 
     async def _sync_live(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result:
@@ -281,115 +259,73 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
         structlog.contextvars.bind_contextvars(rule=plan.rule)
-        if not await self._passes_checks(current):
-            return await self._report_rejection(current)
+        for check in plan.checks:
+            if failure := await self._build_executor(current).attempt(check, plan.rule):
+                return await self._report_failures(current, [failure])
         self._report_confirmed_requests(current)
         if plan.steps:
             memory.needs_live_read = True
-            if interrupted := await self._execute_steps(current):
-                return interrupted
+            if failures := await self._execute_steps(current):
+                return await self._report_failures(current, failures)
             # After progress, the next evaluation probably has something to write. Starting from the cache wastes CPU.
             memory.needs_live_read = current.live.has_unwatched_objects or is_progress(plan)
         return self._schedule_next_reconcile(current, await self._update_status(current))
 
-    async def _passes_checks(self, current: Evaluation) -> bool:
-        """Run the plan's admission checks. Raises KubeError for a failure that may be transient."""
-        for check in current.plan.checks:
-            write = write_of(current.plan.rule, check)
-            started_at = self._clock.monotonic()
-            try:
-                await run_check(self._kube, check)
-            except LeadershipLost:
-                raise
-            except KubeError as error:
-                if self._record_failure(current, write, error, started_at):
-                    return False
-                await self._update_status(current)
-                raise
-            current.memory.failed_writes.forget(write)
-        return True
-
-    async def _execute_steps(self, current: Evaluation) -> Result | None:
-        """Execute the plan's steps. Return None if all succeed, and otherwise the result of the reconcile."""
-        memory, plan = current.memory, current.plan
+    async def _execute_steps(self, current: Evaluation) -> list[Failure]:
+        """Execute the plan's steps, emit the events of those that succeed, and return the failures."""
+        plan, executor = current.plan, self._build_executor(current)
         log.info("cluster.executing_plan", reasons=list(dict.fromkeys(step.reason for step in plan.steps)))
-        executor = self._build_executor(current)
-        started_at = self._clock.monotonic()
-        try:
-            await execute_steps(executor, current.live.raw, plan.steps)
-        except (LeadershipLost, Conflict):
-            raise
-        except EtcdError as error:
-            log.info("cluster.etcd_request_failed", code=error.kind.value, error=error.message, detail=error.detail)
-            memory.etcd_requests.record_failures(executor.failures)
-            rejected = self._record_attempt(current, executor, started_at)
-            self._record_completed(current, _completed_part(plan, executor))
-            if rejected:
-                return await self._report_rejection(current)
-            memory.etcd_requests.pause(error, self._clock.monotonic())
-            return _continue_now(current)
-        except (NameConflictError, PKIError, KubeError) as error:
-            if isinstance(error, Forbidden) and error.namespace_terminating:
-                # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
-                log.info("cluster.namespace_terminating")
-                if CLUSTER_FINALIZER in current.live.cluster.metadata.finalizers:
-                    await release_terminating_namespace(self._kube, memory.key.namespace)
-                memory.namespace_terminating = True
-                return Result()
-            if not self._record_attempt(current, executor, started_at):
-                await self._update_status(current)
-                raise
-            self._record_completed(current, _completed_part(plan, executor))
-            return await self._report_rejection(current)
-        self._record_attempt(current, executor, started_at)
-        self._record_completed(current, _completed_part(plan, executor))
-        return None
+        results = await executor.attempt_concurrently(plan)
+        completed = []
+        for step, failure in zip(plan.steps, results, strict=True):
+            current.memory.etcd_requests.record(step, failure.error if failure else None)
+            if failure is None and not executor.was_refused(step):
+                completed.append(step)
+        self._report_steps(current, replace(plan, steps=tuple(completed)))
+        return [failure for failure in results if failure]
 
-    async def _report_rejection(self, current: Evaluation) -> Result:
-        """Report the rejection. Other work continues from a new observation, as some steps may have taken effect."""
-        await self._update_status(replace(current, plan=self._plan(current.memory, current.state)))
+    async def _report_failures(self, current: Evaluation, failures: list[Failure]) -> Result:
+        """Report a rejection in the status. Raises the first error if it may be transient, unless it is from etcd."""
+        memory, error = current.memory, failures[0].error
+        if isinstance(error, Forbidden) and error.namespace_terminating:
+            # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
+            log.info("cluster.namespace_terminating")
+            if CLUSTER_FINALIZER in current.live.cluster.metadata.finalizers:
+                await release_terminating_namespace(self._kube, memory.key.namespace)
+            memory.namespace_terminating = True
+            return Result()
+        self._report_new_rejections(current, failures)
+        if isinstance(error, Conflict):
+            raise error
+        if any(failure.rejection for failure in failures):
+            # Other work continues from a new observation, as some steps may have taken effect.
+            await self._update_status(replace(current, plan=self._plan(memory, current.state)))
+        elif isinstance(error, EtcdError):
+            log.info("cluster.etcd_request_failed", code=error.kind.value, error=error.message, detail=error.detail)
+            memory.etcd_requests.pause(error, self._clock.monotonic())
+        else:
+            await self._update_status(current)
+            raise error
         return _continue_now(current)
+
+    def _report_new_rejections(self, current: Evaluation, failures: list[Failure]) -> None:
+        for failure in failures:
+            if failure.rejection and failure.is_new:
+                self._events.emit(current.live.raw, "Warning", failure.rejection.reason, failure.rejection.message)
 
     def _report_confirmed_requests(self, current: Evaluation) -> None:
         confirmed = current.memory.etcd_requests.pop_confirmed(current.state.membership)
-        self._record_completed(current, Plan(steps=confirmed))
+        self._report_steps(current, Plan(steps=confirmed))
 
-    def _record_completed(self, current: Evaluation, completed: Plan) -> None:
-        current.memory.etcd_requests.record_success(completed.steps)
+    def _report_steps(self, current: Evaluation, completed: Plan) -> None:
         self._emit_events(current.live.raw, events_for_steps(completed, published=current.state.published))
-
-    def _record_attempt(self, current: Evaluation, executor: Executor, started_at: float) -> bool:
-        """Record the result of each step, and return whether any write was rejected."""
-        rejected = False
-        for step in current.plan.steps:
-            write = write_of(current.plan.rule, step)
-            error = next((error for failed, error in executor.failures if failed is step), None)
-            if error is None:
-                current.memory.failed_writes.forget(write)
-            elif isinstance(error, WriteError):
-                rejected |= self._record_failure(current, write, error, started_at)
-        return rejected
-
-    def _record_failure(self, current: Evaluation, write: Write, error: WriteError, started_at: float) -> bool:
-        """Record a failed write, and return whether it counts as a rejection."""
-        failed_writes = current.memory.failed_writes
-        is_new = write not in failed_writes.rejections(started_at)
-        problem = _as_problem(current.live, write, error)
-        now = self._clock.monotonic()
-        if not failed_writes.record(
-            write, problem, grace_seconds=_grace_seconds(error), started_at=started_at, now=now
-        ):
-            return False
-        log.warning("cluster.write_rejected", action=write.action, error=str(error))
-        if is_new:
-            self._events.emit(current.live.raw, "Warning", problem.reason, problem.message)
-        return True
 
     def _plan(self, memory: ClusterMemory, state: ClusterState) -> Plan:
         """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
         generation = state.observed.cluster.metadata.generation
-        if memory.failed_writes.generation != generation:
-            memory.failed_writes = FailedWrites(generation)
+        if memory.generation != generation:
+            memory.generation = generation
+            memory.failed_writes = FailedWrites()
         decision = decide(state, memory.failed_writes.rejections(self._clock.monotonic()))
         # While requests to etcd are paused, the rules do not propose them even if they are still needed.
         if not state.observed.membership_refusal:
@@ -397,20 +333,18 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 memory.failed_writes.forget(write)
         return decision.plan
 
-    def _build_executor(self, current: Evaluation) -> Executor:
+    def _build_executor(self, current: Evaluation) -> ClusterExecutor:
         memory, live, state = current.memory, current.live, current.state
-        return Executor(
-            kube=self._kube,
-            etcd=self._etcd,
+        return ClusterExecutor(
+            context=self._context,
+            raw=live.raw,
+            failed_writes=memory.failed_writes,
             endpoints=self._observer.endpoints(live),
             cluster_id=state.desired.cluster_id,
             objects=live.objects,
-            resize_rejections=memory.resize_rejections,
-            delivery_rejections=self._clients.rejections(memory.key.namespace, memory.key.name),
+            refusals=memory.refusals,
             accepted_mutations=memory.accepted_mutations,
             proxies=Proxies.of(state),
-            pull_secrets=self._pull_secrets,
-            clock=self._clock,
         )
 
     async def _evaluate(
@@ -422,16 +356,18 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             self._observer.observe(live, recent, refresh=refresh),
             self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
         )
+        expired_at = observed.at - REFUSAL_RETENTION
+        memory.refusals = {key: refusal for key, refusal in memory.refusals.items() if refusal.retry_at > expired_at}
         observed = replace(
             observed,
             client_secrets=cross_namespace,
             accepted_mutations=memory.accepted_mutations,
-            resize_rejections=dict(memory.resize_rejections),
+            refusals=dict(memory.refusals),
         )
         observed = memory.etcd_requests.add_to(observed, started_at)
         self._set_dependencies(memory, *_dependencies(live, observed))
         state = derive_state(observed)
-        if rejected_pods := await self._templates.find_rejections(state):
+        if rejected_pods := await memory.template_check.find_rejections(self._kube, state, self._clock.monotonic()):
             state = derive_state(replace(observed, template_rejections=rejected_pods))
         state = self._with_overdue_pods(memory, state)
         return Evaluation(memory, live, state, self._plan(memory, state))
@@ -459,11 +395,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             idle_seconds=now - memory.idle_since,
             cluster_count=len(self._memories),
         )
-        health_check = HealthCheck(
-            self._observer.endpoints(current.live),
-            current.state.observed.answers,
-            Thresholds.of(current.state),
-        )
+        health_check = HealthCheck(self._observer.endpoints(current.live), current.state)
         memory.pending = PendingEvaluation(
             due_at=now + schedule.evaluation_delay, schedule=schedule, health_check=health_check
         )
@@ -506,10 +438,14 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         events = events_for_status_change(live.cluster.status, new)
         try:
             updated = await self._write_status(memory.key, live.raw, new, events, is_due=is_due)
+        except LeadershipLost:
+            raise
         except KubeError as error:
             memory.needs_live_read = True
-            if isinstance(error, LeadershipLost) or not self._record_failure(current, STATUS_WRITE, error, started_at):
+            failure = self._build_executor(current).record_failure(STATUS_WRITE, error, started_at)
+            if failure.rejection is None:
                 raise
+            self._report_new_rejections(current, [failure])
             return new
         if updated is not None:
             memory.failed_writes.forget(STATUS_WRITE)
@@ -551,39 +487,3 @@ def _may_be_in_terminating_namespace(current: Evaluation) -> bool:
 def _continue_now(current: Evaluation) -> Result:
     priority = Priority.URGENT if is_impaired(current.state, current.plan) else Priority.NORMAL
     return Result(requeue_after=0.0, priority=priority)
-
-
-def _completed_part(plan: Plan, executor: Executor) -> Plan:
-    """Return the plan without the steps that failed."""
-    failed = [step for step, _ in executor.failures]
-    failed += [step for step in plan.steps if getattr(step, "target", None) in executor.delivery_rejections]
-    return replace(plan, steps=tuple(step for step in plan.steps if step not in failed))
-
-
-def _grace_seconds(error: WriteError) -> float:
-    """Return how long an error must persist before it counts as a rejection."""
-    match error:
-        case EtcdError() if error.kind != ErrorKind.AUTH:
-            return ETCD_TRANSIENT_SECONDS
-        case NotFound() | Conflict() | LeadershipLost() | KubeError(retryable=True):
-            return TRANSIENT_SECONDS
-        case _:
-            return 0.0
-
-
-def _as_problem(live: ObservedObjects, write: Write, error: WriteError) -> Problem:
-    """Describe a failed write for conditions and events."""
-    match error:
-        case EtcdError():
-            return explain_etcd_error(live.cluster, write.action, error)
-        case NameConflictError():
-            return Problem(reason=Reason.NAME_CONFLICT, message=str(error))
-        case PKIError():
-            message = f"Cannot issue a certificate: {str(error).rstrip('.')}."
-            return Problem(reason=Reason.CERTIFICATE_ISSUANCE_FAILED, message=message)
-        case _:
-            cause = shorten(error.message, MAX_CAUSE_CHARACTERS) if error.status else "the API server did not respond"
-            return Problem(
-                reason=Reason.FORBIDDEN if isinstance(error, Forbidden) else Reason.API_REQUEST_FAILED,
-                message=f"Cannot {write.action}: {cause.rstrip('.')}. The operator retries until the cause is fixed.",
-            )

@@ -1,33 +1,30 @@
 """Executes a plan's steps against Kubernetes and etcd. All decisions are made in `operations`.
 
-Each step is one request that identifies the object it was planned for. The operator can therefore crash before or
-after any step, and can repeat it.
+This module adds the steps and errors that only an EtcdCluster has to `runtime.executor`.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import assert_never
 
 import structlog
 
-from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.client import ABSENT_VERSION, Kube
-from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost
-from etcd_operator.clients.kube.metadata import set_finalizers
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.resources import (
-    CERTIFICATEREQUESTS,
-    CLUSTER_KINDS,
-    ETCDCLUSTERS,
     PVCS,
     PVS,
     SECRETS,
     resource_of,
 )
+from etcd_operator.controllers.cluster.execute.admission import run_check
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.operations.common import steps
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import Defragment
 from etcd_operator.controllers.cluster.resources.certificate_requests import certificate_request
 from etcd_operator.controllers.cluster.resources.secrets import (
     ca_common_name,
@@ -36,11 +33,11 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     secret,
 )
 from etcd_operator.controllers.cluster.state.ca import StoredCA
+from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error
 from etcd_operator.controllers.cluster.state.observation import (
-    DeliveryRejection,
-    NamespacedName,
     Objects,
-    ResizeRejection,
+    Refusal,
+    Refusals,
     write_version,
 )
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -51,13 +48,20 @@ from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import CLUSTER_LABEL, DIGEST, Manifest
 from etcd_operator.core.kube.secrets import with_secret_type
 from etcd_operator.core.kube.views import KubeObject
-from etcd_operator.core.pki.inspection import inspect
+from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.pki.issuing import generate_ca, generate_key, issue, signing_request
-from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
+from etcd_operator.core.problem import Problem
+from etcd_operator.runtime.executor import Executor, Failure
 
 log = structlog.get_logger(__name__)
 
 
+#: How long a possibly transient error, such as a 500, must persist before it counts as a rejection.
+TRANSIENT_SECONDS = 5.0
+#: The same limit for errors from etcd, which routinely refuses membership changes for 5 s after any voter connects.
+ETCD_TRANSIENT_SECONDS = 30.0
+#: How long to wait before a rejected expansion is requested again. Quotas and StorageClasses can change.
+EXPANSION_RETRY_DELAY = timedelta(minutes=5)
 #: Retry delays after a write to another namespace fails with a transient or a persistent error.
 TRANSIENT_RETRY_DELAY, REJECTED_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=1)
 
@@ -78,82 +82,96 @@ class RequestNotSentError(EtcdError):
         return False
 
 
-@dataclass(frozen=True, slots=True)
-class Executor:
-    """The clients and member endpoints for executing one cluster's steps, and the failures that result."""
+@dataclass(frozen=True, kw_only=True)
+class ClusterExecutor(Executor):
+    """Executes the steps of one EtcdCluster. It updates `refusals` and `accepted_mutations` in place."""
 
-    kube: Kube
-    etcd: EtcdClient
+    write_errors = (KubeError, EtcdError, NameConflictError, PKIError)
+
     endpoints: Mapping[str, Endpoint]
     cluster_id: str
     #: The objects that the steps were planned from.
     objects: Objects = field(default_factory=Objects)
-    #: Volume expansions that the API server rejected, by claim UID.
-    resize_rejections: dict[str, ResizeRejection] = field(default_factory=dict)
-    #: Failed writes and deletions of client Secrets in other namespaces.
-    delivery_rejections: dict[NamespacedName, DeliveryRejection] = field(default_factory=dict)
+    refusals: Refusals = field(default_factory=dict)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
     proxies: Proxies = field(default_factory=Proxies)
-    #: Names of the pull secrets for helper pods.
-    pull_secrets: tuple[str, ...] = ()
-    clock: Clock = SYSTEM_CLOCK
-    #: The steps that failed, each with its error.
-    failures: list[tuple[steps.Step, BaseException]] = field(default_factory=list)
+
+    async def attempt_concurrently(self, plan: steps.Plan) -> list[Failure | None]:
+        """Return the result of each step. An exception is raised only after all steps have finished."""
+        attempts = (self.attempt(step, plan.rule) for step in plan.steps)
+        results = []
+        for result in await asyncio.gather(*attempts, return_exceptions=True):
+            if isinstance(result, BaseException):
+                raise result
+            results.append(result)
+        return results
+
+    def was_refused(self, step: steps.Step) -> bool:
+        """Whether a write to another namespace failed without failing its step."""
+        return isinstance(step, steps.CopySecret | steps.DeleteCopy) and ("Secret", *step.target) in self.refusals
+
+    def grace_seconds(self, error: Exception) -> float | None:
+        match error:
+            case Conflict():
+                return None
+            case EtcdError() if error.kind != ErrorKind.AUTH:
+                return ETCD_TRANSIENT_SECONDS
+            case NotFound() | KubeError(retryable=True):
+                return TRANSIENT_SECONDS
+            case _:
+                return 0.0
+
+    def describe(self, action: str, error: Exception) -> Problem:
+        match error:
+            case EtcdError():
+                return explain_etcd_error(EtcdCluster.model_validate(self.raw), action, error)
+            case NameConflictError():
+                return Problem(reason=Reason.NAME_CONFLICT, message=str(error))
+            case PKIError():
+                message = f"Cannot issue a certificate: {str(error).rstrip('.')}."
+                return Problem(reason=Reason.CERTIFICATE_ISSUANCE_FAILED, message=message)
+            case _:
+                reason = Reason.FORBIDDEN if isinstance(error, Forbidden) else Reason.API_REQUEST_FAILED
+                return replace(super().describe(action, error), reason=reason)
+
+    async def send(self, step: steps.Step) -> None:
+        match step:
+            case steps.CheckDeletion() | steps.CheckReplacement() | steps.CheckApply():
+                await run_check(self.kube, step)
+            case steps.Apply():
+                manifest = with_pull_secrets(step.manifest, self.context.settings.agent_pull_secrets)
+                live = await _apply(self, manifest, absent=step.absent)
+                _record_mutation(manifest, live, self.accepted_mutations)
+            case steps.IssueCA():
+                await _issue_ca(self, step)
+            case steps.IssueLeaf():
+                await _issue_leaf(self, step)
+            case steps.StoreRequestKeys():
+                await _store_request_keys(self, step)
+            case steps.RequestCertificate():
+                await _request_certificate(self, step)
+            case steps.RecordBootstrap():
+                await _record_bootstrap(self.kube, self.raw, step)
+            case steps.Delete(drain_first=True):
+                await self.proxies.drain(self.endpoints.get(step.name))
+                await super().send(step)
+            case steps.ExpandVolume():
+                await _expand_volume(self, step)
+            case steps.RetainVolume():
+                patch = {"metadata": {"uid": step.uid}, "spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+                await self.kube.patch(PVS, None, step.volume, patch, kind="merge")
+            case steps.CopySecret() | steps.DeleteCopy():
+                await _write_copy(self, step)
+            case Defragment():
+                async with self.proxies.disconnected(self.endpoints.get(step.member)):
+                    await _send_etcd_request(self, step)
+            case steps.EtcdStep():
+                await _send_etcd_request(self, step)
+            case _:
+                await super().send(step)
 
 
-async def execute_steps(executor: Executor, raw: Manifest, planned: Sequence[steps.Step]) -> None:
-    """Execute the steps for the EtcdCluster `raw` concurrently. After all have finished, raise the first error."""
-    outcomes = await asyncio.gather(*(_execute_step(executor, raw, step) for step in planned), return_exceptions=True)
-    failures = [(step, error) for step, error in zip(planned, outcomes, strict=True) if error is not None]
-    executor.failures.extend(failures)
-    for _, error in failures:
-        raise error
-
-
-async def _execute_step(executor: Executor, raw: Manifest, step: steps.Step) -> None:
-    kube = executor.kube
-    namespace = raw["metadata"]["namespace"]
-    match step:
-        case steps.Apply():
-            manifest = with_pull_secrets(step.manifest, executor.pull_secrets)
-            live = await _apply(executor, manifest, absent=step.absent)
-            _record_mutation(manifest, live, executor.accepted_mutations)
-        case steps.IssueCA() | steps.IssueLeaf() | steps.StoreRequestKeys() | steps.RequestCertificate():
-            await _execute_certificate_step(executor, step)
-        case steps.RecordBootstrap():
-            await _record_bootstrap(kube, raw, step)
-        case steps.CreateMarker():
-            with suppress(Conflict):
-                await kube.create(step.manifest)
-        case steps.Annotate():
-            metadata: Manifest = {"uid": step.uid, "annotations": dict(step.annotations), "labels": dict(step.labels)}
-            await kube.patch(CLUSTER_KINDS[step.kind], namespace, step.name, {"metadata": metadata}, kind="merge")
-        case steps.SetOwners():
-            metadata = {"uid": step.uid, "resourceVersion": step.resource_version, "ownerReferences": list(step.owners)}
-            await kube.patch(CLUSTER_KINDS[step.kind], namespace, step.name, {"metadata": metadata}, kind="merge")
-        case steps.Delete():
-            await _delete(executor, namespace, step)
-        case steps.ExpandVolume():
-            await _expand_volume(executor, namespace, step)
-        case steps.RetainVolume():
-            spec = {"metadata": {"uid": step.uid}, "spec": {"persistentVolumeReclaimPolicy": "Retain"}}
-            await kube.patch(PVS, None, step.volume, spec, kind="merge")
-        case steps.CopySecret() | steps.DeleteCopy() | steps.SetFinalizers():
-            await _execute_client_step(executor, raw, step)
-        case steps.AddMember() | steps.RemoveMember() | steps.PromoteMember() | steps.MoveLeader():
-            await _send_etcd_request(executor, step)
-        case steps.DisarmAlarm() | steps.CommitDatabase() | steps.FillLog() | steps.ChangeAuth():
-            await _send_etcd_request(executor, step)
-        case steps.EnableDowngrade() | steps.CancelDowngrade():
-            await _send_etcd_request(executor, step)
-        case steps.Defragment():
-            async with executor.proxies.disconnected(executor.endpoints.get(step.member)):
-                await _send_etcd_request(executor, step)
-        case _:
-            assert_never(step)
-
-
-async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
+async def _send_etcd_request(executor: ClusterExecutor, step: steps.EtcdStep) -> None:
     """Verify the target member's cluster ID, then send it the step's request.
 
     Pod IPs are reused, so without TLS a member of another cluster could respond at the same address.
@@ -162,44 +180,45 @@ async def _send_etcd_request(executor: Executor, step: steps.EtcdStep) -> None:
         # Drain first, so that the verification below is still current when the request is sent.
         await executor.proxies.drain(executor.endpoints.get(step.member))
     endpoint = await _verified_endpoint(executor, step.via_member)
+    etcd = executor.context.etcd
     match step:
         case steps.AddMember():
             if step.cancel_downgrade_first:
-                await executor.etcd.cancel_downgrade(endpoint)
-            await executor.etcd.member_add(endpoint, (step.peer_url,), learner=True)
+                await etcd.cancel_downgrade(endpoint)
+            await etcd.member_add(endpoint, (step.peer_url,), learner=True)
         case steps.RemoveMember():
-            await executor.etcd.member_remove(endpoint, step.member_id)
+            await etcd.member_remove(endpoint, step.member_id)
         case steps.PromoteMember():
-            await executor.etcd.member_promote(endpoint, step.member_id)
+            await etcd.member_promote(endpoint, step.member_id)
         case steps.MoveLeader():
-            await executor.etcd.move_leader(endpoint, step.member_id)
+            await etcd.move_leader(endpoint, step.member_id)
         case steps.DisarmAlarm():
-            await executor.etcd.disarm(endpoint, step.alarm)
-        case steps.Defragment():
-            await executor.etcd.defragment(endpoint)
+            await etcd.disarm(endpoint, step.alarm)
+        case Defragment():
+            await etcd.defragment(endpoint)
         case steps.CommitDatabase():
-            await executor.etcd.commit(endpoint)
+            await etcd.commit(endpoint)
         case steps.ChangeAuth():
             for change in step.changes:
-                await executor.etcd.change_auth(endpoint, change)
+                await etcd.change_auth(endpoint, change)
         case steps.FillLog():
             for _ in range(step.entries):
-                await executor.etcd.write_nothing(endpoint)
+                await etcd.write_nothing(endpoint)
         case steps.EnableDowngrade():
-            await executor.etcd.enable_downgrade(endpoint, step.version)
+            await etcd.enable_downgrade(endpoint, step.version)
         case steps.CancelDowngrade():
-            await executor.etcd.cancel_downgrade(endpoint)
+            await etcd.cancel_downgrade(endpoint)
         case _:
-            assert_never(step)
+            raise TypeError(f"{type(step).__name__} is not a request to etcd")
 
 
-async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
+async def _verified_endpoint(executor: ClusterExecutor, member: str) -> Endpoint:
     """Return the member's endpoint if it reports this cluster's ID. Otherwise raise RequestNotSentError."""
     endpoint = executor.endpoints.get(member)
     if endpoint is None:
         raise RequestNotSentError(ErrorKind.UNAVAILABLE, f"member {member} is no longer running")
     try:
-        report = await executor.etcd.status(endpoint)
+        report = await executor.context.etcd.status(endpoint)
     except EtcdError as error:
         raise RequestNotSentError(error.kind, error.message, detail=error.detail) from error
     if hex_id(report.cluster_id) != executor.cluster_id:
@@ -207,7 +226,7 @@ async def _verified_endpoint(executor: Executor, member: str) -> Endpoint:
     return endpoint
 
 
-async def _apply(executor: Executor, manifest: Manifest, *, absent: bool) -> Manifest:
+async def _apply(executor: ClusterExecutor, manifest: Manifest, *, absent: bool) -> Manifest:
     """Apply the manifest. If `absent` is true, refuse to overwrite an unowned object that has the same name."""
     kube, metadata = executor.kube, manifest["metadata"]
     is_secret = manifest["kind"] == SECRETS.kind
@@ -248,32 +267,18 @@ def _check_ownership(desired: KubeObject, existing: KubeObject) -> None:
     )
 
 
-def _signing_time(executor: Executor) -> datetime:
+def _signing_time(executor: ClusterExecutor) -> datetime:
     """Return the earlier of the local and the API server's time, so that a new certificate is valid immediately."""
-    now = executor.clock.now()
-    return min(now, executor.clock.local_now() or now)
+    now = executor.context.clock.now()
+    return min(now, executor.context.clock.local_now() or now)
 
 
-def _issued_at(executor: Executor) -> str:
+def _issued_at(executor: ClusterExecutor) -> str:
     """Return the time from which a Secret's age is calculated."""
-    return executor.clock.now().isoformat(timespec="seconds")
+    return executor.context.clock.now().isoformat(timespec="seconds")
 
 
-async def _execute_certificate_step(executor: Executor, step: steps.CertificateStep) -> None:
-    match step:
-        case steps.IssueCA():
-            await _issue_ca(executor, step)
-        case steps.IssueLeaf():
-            await _issue_leaf(executor, step)
-        case steps.StoreRequestKeys():
-            await _store_request_keys(executor, step)
-        case steps.RequestCertificate():
-            await _request_certificate(executor, step)
-        case _:
-            assert_never(step)
-
-
-async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
+async def _issue_ca(executor: ClusterExecutor, step: steps.IssueCA) -> None:
     name, now = ca_secret_name(step.desired, step.side), _signing_time(executor)
     lifetime = timedelta(seconds=step.desired.spec.tls.ca_duration.total_seconds())
     names = step.desired.names
@@ -289,7 +294,7 @@ async def _issue_ca(executor: Executor, step: steps.IssueCA) -> None:
     await _apply(executor, manifest, absent=True)
 
 
-async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
+async def _issue_leaf(executor: ClusterExecutor, step: steps.IssueLeaf) -> None:
     request, now = step.request, _signing_time(executor)
     lifetime = timedelta(seconds=step.desired.spec.tls.certificate_duration.total_seconds())
     if step.previous:
@@ -310,13 +315,13 @@ async def _issue_leaf(executor: Executor, step: steps.IssueLeaf) -> None:
     await _apply(executor, manifest, absent=True)
 
 
-async def _store_request_keys(executor: Executor, step: steps.StoreRequestKeys) -> None:
+async def _store_request_keys(executor: ClusterExecutor, step: steps.StoreRequestKeys) -> None:
     data = {name: key or generate_key() for name, key in step.keys.items()}
     manifest = secret(step.desired, step.desired.names.request_keys, data, issued_at=_issued_at(executor))
     await _apply(executor, manifest, absent=True)
 
 
-async def _request_certificate(executor: Executor, step: steps.RequestCertificate) -> None:
+async def _request_certificate(executor: ClusterExecutor, step: steps.RequestCertificate) -> None:
     leaf = step.request.leaf
     key_pem = generate_key() if step.request.is_probe else step.key_pem
     csr_pem = signing_request(
@@ -332,42 +337,22 @@ async def _record_bootstrap(kube: Kube, raw: Manifest, step: steps.RecordBootstr
     await kube.apply_status(status_manifest(raw, {**(raw.get("status") or {}), "bootstrap": bootstrap}))
 
 
-async def _delete(executor: Executor, namespace: str, step: steps.Delete) -> None:
-    if step.drain_first:
-        await executor.proxies.drain(executor.endpoints.get(step.name))
-    await executor.kube.delete(
-        CERTIFICATEREQUESTS if step.kind == CERTIFICATEREQUESTS.kind else CLUSTER_KINDS[step.kind],
-        namespace,
-        step.name,
-        uid=step.uid,
-        propagation=step.propagation,
-        grace=step.grace_seconds,
-    )
-
-
-async def _expand_volume(executor: Executor, namespace: str, step: steps.ExpandVolume) -> None:
+async def _expand_volume(executor: ClusterExecutor, step: steps.ExpandVolume) -> None:
     """Increase a claim's storage request, and record a rejection. Only the API server knows if the claim can expand."""
     patch = {"metadata": {"uid": step.uid}, "spec": {"resources": {"requests": {"storage": step.size}}}}
     try:
-        await executor.kube.patch(PVCS, namespace, step.claim, patch, kind="merge")
+        await executor.kube.patch(PVCS, executor.namespace, step.claim, patch, kind="merge")
     except (Forbidden, Invalid) as error:
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
         log.info("claim.expansion_rejected", claim=step.claim, size=step.size, error=error.message)
-        executor.resize_rejections[step.uid] = ResizeRejection(
-            size=step.size, message=error.message, at=executor.clock.now()
-        )
-    else:
-        executor.resize_rejections.pop(step.uid, None)
+        retry_at = executor.context.clock.now() + EXPANSION_RETRY_DELAY
+        executor.refusals[PVCS.kind, step.uid, step.size] = Refusal(message=error.message, retry_at=retry_at)
 
 
-async def _execute_client_step(executor: Executor, raw: Manifest, step: steps.ClientStep) -> None:
-    """Execute a client Secret step. A failure in another namespace is recorded, so that it blocks no other work."""
-    kube = executor.kube
-    if isinstance(step, steps.SetFinalizers):
-        metadata = {**raw["metadata"], "uid": step.uid, "resourceVersion": step.resource_version}
-        await set_finalizers(kube, ETCDCLUSTERS, metadata, step.finalizers)
-        return
+async def _write_copy(executor: ClusterExecutor, step: steps.CopySecret | steps.DeleteCopy) -> None:
+    """Write or delete a Secret in another namespace. A failure is recorded, so that it blocks no other work."""
+    kube, subject = executor.kube, ("Secret", *step.target)
     try:
         match step:
             case steps.CopySecret() if step.uid:
@@ -383,8 +368,6 @@ async def _execute_client_step(executor: Executor, raw: Manifest, step: steps.Cl
         log.info("client_secret.write_failed", secret="/".join(step.target), error=str(error))
         retry_delay = TRANSIENT_RETRY_DELAY if error.retryable else REJECTED_RETRY_DELAY
         message = "the API server did not respond" if error.retryable else error.message
-        executor.delivery_rejections[step.target] = DeliveryRejection(
-            message=message, retry_at=executor.clock.now() + retry_delay
-        )
+        executor.refusals[subject] = Refusal(message=message, retry_at=executor.context.clock.now() + retry_delay)
     else:
-        executor.delivery_rejections.pop(step.target, None)
+        executor.refusals.pop(subject, None)

@@ -17,7 +17,6 @@ from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
 from etcd_operator.controllers.cluster.state.clients import accepts_copies, copies_in_spec, has_copies_finalizer
 from etcd_operator.controllers.cluster.state.observation import (
-    DeliveryRejection,
     NamespacedName,
     ObservedClientSecrets,
 )
@@ -49,16 +48,8 @@ class ClientObserver:
         self._watch_cache = cache
         self._clock = clock
         self._watch_namespaces: tuple[str | None, ...] = namespaces or (None,)
-        self._rejections: dict[Key, dict[NamespacedName, DeliveryRejection]] = {}
         #: The time and result of the last read, by kind, namespace and name.
         self._cache: dict[tuple[str, str | None, str], tuple[float, KubeObject | KubeError | None]] = {}
-
-    def rejections(self, namespace: str, name: str) -> dict[NamespacedName, DeliveryRejection]:
-        """Return the cluster's failed writes to other namespaces. The executor updates this dict in place."""
-        return self._rejections.setdefault((namespace, name), {})
-
-    def forget(self, namespace: str, name: str) -> None:
-        self._rejections.pop((namespace, name), None)
 
     async def observe(
         self, cluster: EtcdCluster, secrets: Mapping[str, Secret], *, refresh: bool
@@ -75,10 +66,8 @@ class ClientObserver:
             observed = replace(observed, copies=copies, list_error=list_error)
         if desired:
             observed = await self._with_namespaces(observed, desired, names, refresh=refresh)
-        observed = replace(
-            observed, name_conflicts=await self._find_name_conflicts(cluster, names, secrets, refresh=refresh)
-        )
-        return replace(observed, refusals=self._prune_rejections(key, observed, desired))
+        name_conflicts = await self._find_name_conflicts(cluster, names, secrets, refresh=refresh)
+        return replace(observed, name_conflicts=name_conflicts)
 
     async def list_copies(
         self, namespace: str, name: str, uid: str, *, refresh: bool = True
@@ -184,15 +173,6 @@ class ClientObserver:
             result = previous if key in self._cache and error.retryable else error
         self._cache[key] = (now, result)
         return result
-
-    def _prune_rejections(
-        self, key: Key, observed: ObservedClientSecrets, desired: Iterable[NamespacedName]
-    ) -> dict[NamespacedName, DeliveryRejection]:
-        """Drop the failures of copies that are neither desired nor present, and return the rest."""
-        refusals = self._rejections.get(key, {})
-        for location in set(refusals) - set(desired) - set(observed.copies):
-            del refusals[location]
-        return dict(refusals)
 
 
 def _copy_labels(namespace: str, name: str) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Finds the API servers and the backups that a hibernation of the cluster would interrupt."""
+"""Finds the API servers and the backups that stopping all members would interrupt."""
 
 from collections.abc import Sequence
 
@@ -19,8 +19,8 @@ log = structlog.get_logger(__name__)
 async def read_consumers(
     kube: Reader, cache: WatchCache, watch_namespaces: Sequence[str], live: ObservedObjects, *, refresh: bool
 ) -> ClusterConsumers | None:
-    """Return the consumers of a cluster that waits to hibernate. `None` means not needed or unknown."""
-    if live.cluster.spec.hibernation != "Enabled" or not live.objects.pods:
+    """Return the consumers of a cluster that waits to stop its members. `None` means not needed or unknown."""
+    if not live.cluster.spec.stops_when_unused or not live.objects.pods:
         return None
 
     def name_if_running(raw: Manifest) -> str | None:

@@ -14,7 +14,6 @@ from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.kube.names import REVISION, Manifest
-from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
 
 #: Delay before a rejected template is retried. The user may have changed an admission policy instead of the spec.
 TEMPLATE_RETRY_SECONDS = 60.0
@@ -23,43 +22,37 @@ DRY_RUN_UNSUPPORTED = "does not support dry run"
 
 
 class TemplateCheck:
-    """Runs one dry run for each spec change, and repeats it every minute while it is rejected."""
+    """Runs one dry run for each spec change of a cluster, and repeats it every minute while it is rejected."""
 
-    def __init__(self, kube: Kube, clock: Clock = SYSTEM_CLOCK) -> None:
-        self._kube = kube
-        self._clock = clock
-        #: By cluster: the last checked revision, its rejection message ("" if accepted), and when the result expires.
-        self._results: dict[tuple[str, str], tuple[str, str, float]] = {}
+    def __init__(self) -> None:
+        #: The last checked revision, and its rejection message ("" if accepted).
+        self._revision = ""
+        self._rejection = ""
+        self._retry_at = 0.0
 
-    async def find_rejections(self, state: ClusterState) -> Mapping[str, str]:
-        """Return the rejection message for the pending pod template, by revision. Empty if no rejection is known."""
+    async def find_rejections(self, kube: Kube, state: ClusterState, now: float) -> Mapping[str, str]:
+        """Return the rejection message for the pending pod template, by revision. `now` is in monotonic seconds."""
         revision = _pending_revision(state)
         if not revision:
             return {}
-        key = state.observed.cluster.metadata.namespace, state.observed.cluster.metadata.name
-        checked_revision, rejection, expires_at = self._results.get(key, ("", "", 0.0))
-        if checked_revision != revision or self._clock.monotonic() >= expires_at:
-            result = await self._dry_run(stateful_set(replace(state.desired, template_revision=revision)))
-            if result is None:
+        if revision != self._revision or (self._rejection and now >= self._retry_at):
+            try:
+                rejection = await _dry_run(kube, stateful_set(replace(state.desired, template_revision=revision)))
+            except KubeError:
                 return {}
-            rejection = result
-            expires_at = self._clock.monotonic() + TEMPLATE_RETRY_SECONDS if rejection else float("inf")
-            self._results[key] = (revision, rejection, expires_at)
-        return {revision: rejection} if rejection else {}
+            self._revision = revision
+            self._rejection = rejection
+            self._retry_at = now + TEMPLATE_RETRY_SECONDS
+        return {revision: self._rejection} if self._rejection else {}
 
-    def forget(self, namespace: str, name: str) -> None:
-        """Drop the cached result of a deleted EtcdCluster."""
-        self._results.pop((namespace, name), None)
 
-    async def _dry_run(self, manifest: Manifest) -> str | None:
-        """Return the rejection message, "" if the manifest was not rejected, or None if the request failed."""
-        try:
-            await self._kube.apply(manifest, dry_run=True)
-        except (Invalid, Forbidden) as error:
-            return "" if DRY_RUN_UNSUPPORTED in error.message else error.message
-        except KubeError:
-            return None
-        return ""
+async def _dry_run(kube: Kube, manifest: Manifest) -> str:
+    """Return the rejection message, or "" if the manifest was not rejected. Raises `KubeError` on other failures."""
+    try:
+        await kube.apply(manifest, dry_run=True)
+    except (Invalid, Forbidden) as error:
+        return "" if DRY_RUN_UNSUPPORTED in error.message else error.message
+    return ""
 
 
 def _pending_revision(state: ClusterState) -> str:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.controllers.cluster.operations.access import client_secrets, control, proxy
 from etcd_operator.controllers.cluster.operations.bootstrap import rules as bootstrap
-from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE, Rejections, Write, write_of
+from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE
 from etcd_operator.controllers.cluster.operations.common.steps import Operation, Plan
 from etcd_operator.controllers.cluster.operations.defragmentation import nospace as quota
 from etcd_operator.controllers.cluster.operations.defragmentation import runs as defragmentation
@@ -40,6 +40,7 @@ from etcd_operator.controllers.cluster.operations.workload import rules as workl
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.downgrade import requested_downgrade
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.rejections import Rejections, Write, write_of
 
 Phase = tuple[Rule, ...]
 

@@ -154,7 +154,7 @@ def _problems(state: ClusterState) -> Iterator[str]:
     allowed = allowed_copies(state)
     for key in (*allowed, *obsolete_copies(state)):
         namespace, name = key
-        live, refusal = secrets.copies.get(key), secrets.refusals.get(key)
+        live, refusal = secrets.copies.get(key), state.observed.refusals.get(("Secret", *key))
         if live is not None and not is_own_copy(state.observed, live):
             yield (
                 f"Secret {name} in namespace {namespace} exists and does not belong to this EtcdCluster. Delete it if "

@@ -20,8 +20,6 @@ CREATE_REASONS = {"CreateContainerConfigError", "CreateContainerError", "RunCont
 
 #: A younger pod does not count as unschedulable, because the scheduler may see the pod before its claim (observed).
 SCHEDULING_GRACE_PERIOD = timedelta(seconds=3)
-#: A webhook can reject a write with a message of any length.
-MAX_CAUSE_CHARACTERS = 800
 VOLUME_REPAIR_ADVICE = (
     "The data may be intact. Check that the volume is mounted and writable, and that the pod's user owns its files."
 )

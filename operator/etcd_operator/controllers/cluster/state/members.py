@@ -301,7 +301,7 @@ def _evaluate_member(
     if problem and desired.awaits_backup and problem.reason == Reason.DATA_MISSING:
         problem = None  # The member is meant to exit until the backup has been restored to its volume.
     cause = _diagnose_health(name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem)
-    attempt, maintenance = observed.defragmenting_member, None
+    attempt, maintenance = defragmenting_member(observed), None
     if attempt and attempt.name == name and (cause is None or _is_defragmenting(observed, attempt, pod, answer)):
         maintenance = Maintenance(started_at=attempt.started_at, message=describe_defragmenting_member(name))
     if cause and maintenance:
@@ -328,6 +328,12 @@ def _running_since(pod: Pod | None) -> datetime | None:
     return running.started_at if running else None
 
 
+def defragmenting_member(observed: Observation) -> DefragmentingMember | None:
+    """Return the member whose defragmentation the status records as started. It may have ended since."""
+    status = observed.cluster.status.defragmentation
+    return status.run.current_member if status and status.run else None
+
+
 def _is_defragmenting(
     observed: Observation, attempt: DefragmentingMember, pod: Pod | None, answer: MemberProbe | None
 ) -> bool:
@@ -339,7 +345,8 @@ def _is_defragmenting(
         return False
     if _running_since(pod) != attempt.process_started_at or observed.placement_of(attempt.name).is_unavailable:
         return False
-    if answer is None or answer.status is not None or observed.has_defragment_succeeded:
+    result = observed.result_of(attempt)
+    if answer is None or answer.status is not None or (result and result.error is None):
         return False
     return answer.error is not None and answer.error.kind == ErrorKind.TIMEOUT
 

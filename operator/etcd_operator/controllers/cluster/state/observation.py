@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 
-from etcd_operator.api.cluster.defragmentation import DefragmentingMember
+from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.tls import CAClaim
@@ -104,12 +104,16 @@ class Placement:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ResizeRejection:
-    """The API server's rejection of a request to expand a claim to `size`."""
+class Refusal:
+    """The API server's refusal of a write whose rule decides what follows. It blocks no other rule."""
 
-    size: str
     message: str
-    at: datetime
+    retry_at: datetime
+
+
+#: Refusals by the subject of the write: ("PersistentVolumeClaim", UID, size) for an expansion, and ("Secret",
+#: namespace, name) for the copy of a client Secret.
+Refusals = dict[tuple[str, str, str], Refusal]
 
 
 #: The addresses of more nodes would make the certificate too large for a practical TLS handshake.
@@ -130,14 +134,6 @@ NamespacedName = tuple[str, str]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DeliveryRejection:
-    """The API server's rejection of a request to write or delete a client Secret's copy."""
-
-    message: str
-    retry_at: datetime
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class ObservedClientSecrets:
     """The additional objects that `spec.clients` depends on. They are read only when needed."""
 
@@ -151,7 +147,6 @@ class ObservedClientSecrets:
     list_error: str = ""
     #: Unowned Secrets in the cluster's namespace that have the name of a client Secret.
     name_conflicts: frozenset[str] = frozenset()
-    refusals: Mapping[NamespacedName, DeliveryRejection] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -195,10 +190,10 @@ class RestoredKeys:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DefragmentResult:
-    """The end of a Defragment request. `attempt` is its record in the status, and `error` is `None` on success."""
+class RequestResult:
+    """The end of a request to etcd. `attempt` is the status entry that announced it. `error` is `None` on success."""
 
-    attempt: DefragmentingMember
+    attempt: ApiModel
     error: EtcdError | None
 
 
@@ -279,12 +274,11 @@ class Observation:
     accepted_mutations: Mapping[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
     #: etcd's recent rejection of a membership change, or "" if a change may be attempted.
     membership_refusal: str = ""
-    #: How this operator process's last request to defragment a member ended.
-    defragment_result: DefragmentResult | None = None
+    #: How this operator process's last announced request to etcd ended.
+    last_result: RequestResult | None = None
     #: Whether a pod is known to be saving or verifying a backup of this cluster.
     is_backup_running: bool = False
-    #: Rejected volume expansions, by claim UID.
-    resize_rejections: Mapping[str, ResizeRejection] = field(default_factory=dict)
+    refusals: Refusals = field(default_factory=dict)
     #: The API server's dry-run rejections of the pod template, by spec revision. See `observe.template_check`.
     template_rejections: Mapping[str, str] = field(default_factory=dict)
     #: The members whose pod has not been created from a new template in time. See `operations.rollout.revert`.
@@ -295,7 +289,7 @@ class Observation:
     outdated_bindings: tuple[str, ...] = ()
     #: The bindings that a deletion of the cluster waits for, as namespace/name. `None` if unknown.
     accepted_bindings: tuple[str, ...] | None = ()
-    #: Read only while `spec.hibernation` is Enabled and a member has a pod. `None` if unknown.
+    #: Read only while `spec.stops_when_unused` is true and a member has a pod. `None` if unknown.
     consumers: ClusterConsumers | None = None
     #: Read only until the status records the bootstrap, and not if the user has accepted other data.
     api_server_uses: ApiServerUses = field(default_factory=ApiServerUses)
@@ -330,17 +324,9 @@ class Observation:
     def stateful_set(self) -> Workload | None:
         return self.objects.stateful_sets.get(self.names.stateful_set)
 
-    @property
-    def defragmenting_member(self) -> DefragmentingMember | None:
-        """The member whose defragmentation the status records as started. It may have ended since."""
-        status = self.cluster.status.defragmentation
-        return status.run.current_member if status and status.run else None
-
-    @property
-    def has_defragment_succeeded(self) -> bool:
-        """Whether the request to `defragmenting_member` is known to have returned successfully."""
-        result = self.defragment_result
-        return result is not None and result.attempt == self.defragmenting_member and result.error is None
+    def result_of(self, attempt: ApiModel) -> RequestResult | None:
+        """Return the result of the request that this status entry announced, or `None` if it is unknown."""
+        return self.last_result if self.last_result and self.last_result.attempt == attempt else None
 
     def placement_of(self, member: str) -> Placement:
         """Return the member's placement. If it was not read, both node states are unknown."""

@@ -15,11 +15,11 @@ from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import SECRETS, Resource
 from etcd_operator.controllers.cluster.controller.finalizer import CLEANUP_TIMEOUT_SECONDS, CopiesFinalizer
 from etcd_operator.controllers.cluster.observe.clients import CLIENT_CACHE_TTL_SECONDS, ClientObserver
-from etcd_operator.controllers.cluster.state.observation import DeliveryRejection, NamespacedName, ObservedClientSecrets
+from etcd_operator.controllers.cluster.state.observation import NamespacedName, ObservedClientSecrets
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
-from support.builders import NOW, UID, etcd_cluster
+from support.builders import UID, etcd_cluster
 
 COPY_KEY: NamespacedName = ("shop", "ns.a-client-web")
 FORBIDDEN = Forbidden(status=403, reason="Forbidden", message="no right to")
@@ -226,14 +226,6 @@ def test_unwatched_namespace_is_reported_and_not_read() -> None:
     assert "Add it to the chart's watchNamespaces value" in observed.read_errors["far"]
     assert set(observed.namespaces) == {"shop"}
     assert not [item for item in stub.requests if "far" in item]
-
-
-def test_rejections_are_dropped_for_copies_no_longer_requested() -> None:
-    client_observer = observer(stub := Stub(shop="ns"))
-    refusal = DeliveryRejection(message="no", retry_at=NOW)
-    client_observer.rejections("ns", "a")[COPY_KEY] = refusal
-    assert observe_clients(stub, cluster("shop"), client_observer).refusals == {COPY_KEY: refusal}
-    assert observe_clients(stub, cluster(), client_observer).refusals == {}
 
 
 # --- finalization -----------------------------------------------------------------------------------------------------

@@ -1,7 +1,7 @@
 """Tests for the dry run that validates a pod template before a rolling restart."""
 
+from collections.abc import Mapping
 from dataclasses import replace
-from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -12,7 +12,6 @@ from etcd_operator.controllers.cluster.observe.template_check import TemplateChe
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, Outcome
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
-from etcd_operator.runtime.clock import Clock
 from support.builders import edited, live, make_state, observation, with_object, with_spec
 from support.plans import apply_plans, only_step, plan_for
 from support.status import progressing_condition
@@ -48,13 +47,17 @@ class Api:
         return manifest
 
 
+async def find(check: TemplateCheck, api: Api, observed: Observation, now: float = 0.0) -> Mapping[str, str]:
+    return await check.find_rejections(cast(Kube, api), make_state(observed), now)
+
+
 async def test_template_change_is_dry_run_once() -> None:
     api = Api()
-    check = TemplateCheck(cast(Kube, api))
-    assert await check.find_rejections(make_state(observation())) == {}
+    check = TemplateCheck()
+    assert await find(check, api, observation()) == {}
     assert api.asked == []
     for _ in range(2):
-        assert await check.find_rejections(make_state(with_invalid_resources())) == {}
+        assert await find(check, api, with_invalid_resources()) == {}
     (asked,) = api.asked
     assert asked["spec"]["template"]["spec"]["containers"][0]["resources"] == INVALID_RESOURCES
 
@@ -66,29 +69,28 @@ async def test_running_revision_is_not_dry_run() -> None:
         observed, "pods", "a-1", lambda pod: pod["metadata"]["annotations"].update({n.REVISION: revision})
     )
     api = Api(error(Invalid))
-    assert await TemplateCheck(cast(Kube, api)).find_rejections(make_state(observed)) == {}
+    assert await find(TemplateCheck(), api, observed) == {}
     assert api.asked == []
 
 
 async def test_rejected_dry_run_is_retried_after_delay() -> None:
-    clock = SimpleNamespace(now=0.0)
     api = Api(error(Invalid))
-    check, observed = TemplateCheck(cast(Kube, api), Clock(monotonic=lambda: clock.now)), with_invalid_resources()
-    for clock.now in (1.0, 2.0):
-        assert await check.find_rejections(make_state(observed)) == {
+    check, observed = TemplateCheck(), with_invalid_resources()
+    for now in (1.0, 2.0):
+        assert await find(check, api, observed, now) == {
             make_state(observed).desired.target_revision: REJECTION_MESSAGE
         }
     assert len(api.asked) == 1
-    api.answer, clock.now = None, 100.0
-    assert await check.find_rejections(make_state(observed)) == {}
+    api.answer = None
+    assert await find(check, api, observed, now=100.0) == {}
 
 
 async def test_dry_run_is_retried_after_api_server_outage() -> None:
     api = Api(error(Unavailable))
-    check = TemplateCheck(cast(Kube, api))
-    assert await check.find_rejections(make_state(with_invalid_resources())) == {}
+    check = TemplateCheck()
+    assert await find(check, api, with_invalid_resources()) == {}
     api.answer = error(Invalid)
-    assert await check.find_rejections(make_state(with_invalid_resources()))
+    assert await find(check, api, with_invalid_resources())
 
 
 @pytest.mark.parametrize(
@@ -100,10 +102,7 @@ async def test_dry_run_is_retried_after_api_server_outage() -> None:
     ],
 )
 async def test_only_template_errors_count_as_rejections(answer: KubeError, counts: bool) -> None:
-    assert (
-        bool(await TemplateCheck(cast(Kube, Api(answer))).find_rejections(make_state(with_invalid_resources())))
-        is counts
-    )
+    assert bool(await find(TemplateCheck(), Api(answer), with_invalid_resources())) is counts
 
 
 def test_rejected_template_is_reported_and_restarts_no_member() -> None:

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.controllers.cluster.operations.common.steps import (
-    ClientStep,
     CopySecret,
     Delete,
     DeleteCopy,
@@ -83,7 +82,7 @@ def sync_secret_copies(state: ClusterState) -> Plan | None:
     observed, desired = state.observed, state.desired
     if not desired.bootstrapped or not has_copies_finalizer(observed.cluster):
         return None
-    steps: list[ClientStep] = []
+    steps: list[Step] = []
     for target, client in allowed_copies(state).items():
         data = observed.objects.secret_data(desired.names.client_secret(client))
         live = observed.client_secrets.copies.get(target)
@@ -106,7 +105,7 @@ def _must_skip_copy(state: ClusterState, target: NamespacedName) -> bool:
     observed, live = state.observed, state.observed.client_secrets.copies.get(target)
     if live is not None and (not is_own_copy(observed, live) or live.is_terminating):
         return True
-    refusal = observed.client_secrets.refusals.get(target)
+    refusal = observed.refusals.get(("Secret", *target))
     return refusal is not None and observed.at < refusal.retry_at
 
 

@@ -1,21 +1,19 @@
-"""The steps that a plan can contain. Each step has a `reason` that is shown to the user.
-
-Every step can be repeated, and the operator may crash before or after it. A step names its object, and a deletion also
-carries the UID of the observed object. In etcd steps, `via_member` is the member that receives the request.
-"""
+"""The steps that the plan of an EtcdCluster can contain. They extend those of `core.steps`."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Literal, Self
+from typing import Self
 
-from etcd_operator.api.cluster.defragmentation import DefragmentingMember
+from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side
+from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA
+from etcd_operator.controllers.cluster.state.members import Membership
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
+from etcd_operator.core import steps as base
 from etcd_operator.core.etcd.auth import AuthChange
 from etcd_operator.core.etcd.model import Alarm
 from etcd_operator.core.kube.compare import with_hash
@@ -23,19 +21,20 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.issuing import KeyPair
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.steps import Propagation, describe_object
+
+Step = base.Step
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Apply:
+class Apply(base.Apply):
     """Server-side apply of a whole object.
 
     `absent` is true if the object may not exist, or may belong to someone else. The executor then checks the ownership
     of any existing object before the write.
     """
 
-    manifest: Manifest
     absent: bool
-    reason: str
 
     @classmethod
     def of(cls, manifest: Manifest, reason: str) -> Self:
@@ -44,7 +43,7 @@ class Apply:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class IssueCA:
+class IssueCA(Step):
     """Create a CA and store it in its own Secret.
 
     Attributes:
@@ -55,14 +54,16 @@ class IssueCA:
 
     desired: DesiredCluster
     side: Side
-    reason: str
     current_ca: StoredCA | None = None
     expired_ca: StoredCA | None = None
     rotation: str = ""
 
+    def action(self) -> str:
+        return f"apply Secret {ca_secret_name(self.desired, self.side)}"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class IssueLeaf:
+class IssueLeaf(Step):
     """Issue a certificate and write its Secret. `extra_data` holds the other keys, such as the CA bundle.
 
     If `previous` is set, the new certificate keeps the private key and expiry of that certificate. Otherwise the key
@@ -73,12 +74,14 @@ class IssueLeaf:
     request: LeafRequest
     ca: KeyPair
     extra_data: dict[str, bytes]
-    reason: str
     previous: KeyPair | None = None
+
+    def action(self) -> str:
+        return f"apply Secret {self.request.secret}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class StoreRequestKeys:
+class StoreRequestKeys(Step):
     """Write the Secret that holds the private keys for CertificateRequests.
 
     `keys` is the Secret's whole content. The executor generates a new key for each value that is `None`.
@@ -86,48 +89,52 @@ class StoreRequestKeys:
 
     desired: DesiredCluster
     keys: Mapping[str, bytes | None] = field(repr=False)
-    reason: str
+
+    def action(self) -> str:
+        return f"apply Secret {self.desired.names.request_keys}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RequestCertificate:
+class RequestCertificate(Step):
     """Create a cert-manager CertificateRequest for a stored key."""
 
     desired: DesiredCluster
     request: IssuerRequest
     key_pem: bytes = field(repr=False)
-    reason: str
+
+    def action(self) -> str:
+        return f"create a CertificateRequest for Secret {self.request.leaf.secret}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RecordBootstrap:
+class RecordBootstrap(Step):
     """Record the completed bootstrap in the status. This precedes the records on the claims and the ConfigMap."""
 
     cluster_id: str
     bootstrap_id: str
     recorded_at: str
-    reason: str
+
+    def action(self) -> str:
+        return "update the EtcdCluster"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CreateMarker:
+class CreateMarker(base.Create):
     """Create a ConfigMap that outlives the cluster in the operator's namespace, unless it exists."""
 
-    manifest: Manifest
-    reason: str
+    may_exist: bool = True
+
+    def action(self) -> str:
+        return f"create {describe_object(self.manifest)} in the operator's namespace"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Annotate:
+class Annotate(base.Patch):
     """Merge annotations and labels into an object that another controller created, such as a claim or a pod.
 
     A value of None removes the key.
     """
 
-    kind: str
-    name: str
-    uid: str
-    reason: str
     annotations: Mapping[str, str | None]
     labels: Mapping[str, str | None]
 
@@ -145,35 +152,29 @@ class Annotate:
         labels = labels or {}
         return cls(kind=live.kind, name=live.name, uid=live.uid, reason=reason, annotations=annotations, labels=labels)
 
+    def changes(self) -> Manifest:
+        return {"metadata": {"annotations": dict(self.annotations), "labels": dict(self.labels)}}
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SetOwners:
+class SetOwners(base.Patch):
     """Replace an object's owner references, unless the object has changed."""
 
-    kind: str
-    name: str
-    uid: str
     owners: tuple[Manifest, ...]
-    resource_version: str
-    reason: str
 
     @classmethod
     def of(cls, live: KubeObject, owners: tuple[Manifest, ...], reason: str) -> Self:
         version = live.metadata["resourceVersion"]
         return cls(kind=live.kind, name=live.name, uid=live.uid, owners=owners, resource_version=version, reason=reason)
 
+    def changes(self) -> Manifest:
+        return {"metadata": {"ownerReferences": list(self.owners)}}
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Delete:
+class Delete(base.Delete):
     """Delete an object if its UID still matches."""
 
-    kind: str
-    name: str
-    uid: str
-    reason: str
-    propagation: Literal["Background", "Foreground", "Orphan"] = "Background"
-    #: Overrides the pod's grace period. 0 deletes the object without waiting for the kubelet to stop the processes.
-    grace_seconds: int | None = None
     #: Whether the proxies must stop sending new connections to this member before its pod is deleted.
     drain_first: bool = False
 
@@ -183,7 +184,7 @@ class Delete:
         live: KubeObject,
         reason: str,
         *,
-        propagation: Literal["Background", "Foreground", "Orphan"] = "Background",
+        propagation: Propagation = "Background",
         grace_seconds: int | None = None,
         drain_first: bool = False,
     ) -> Self:
@@ -200,111 +201,163 @@ class Delete:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ExpandVolume:
+class ExpandVolume(Step):
     """Increase a claim's storage request. A rejection does not fail the reconcile, and is passed to the next plan."""
 
     claim: str
     uid: str
     size: str
-    reason: str
+
+    def action(self) -> str:
+        return f"patch PersistentVolumeClaim {self.claim}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RetainVolume:
+class RetainVolume(Step):
     """Set a PersistentVolume's reclaim policy to Retain, so that it outlives its claim."""
 
     volume: str
     uid: str
-    reason: str
+
+    def action(self) -> str:
+        return f"patch PersistentVolume {self.volume}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class _EtcdRequest:
+class EtcdStep(Step):
+    """A request about `member` that is sent to `via_member`."""
+
     member: str
     via_member: str
-    reason: str
+    #: The status entry that announced the request, if any. The next observations then have the request's result.
+    attempt: ApiModel | None = None
+
+    def took_effect(self, membership: Membership) -> bool:
+        """Whether the membership proves that etcd executed the request, although it gave no clear response."""
+        return False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class AddMember(_EtcdRequest):
+class AddMember(EtcdStep):
     """Add a learner to etcd's member list."""
 
     peer_url: str
     #: Whether to cancel etcd's downgrade mode first. An enabled downgrade would keep the member from joining.
     cancel_downgrade_first: bool = False
 
+    def action(self) -> str:
+        return f"add member {self.member}"
+
+    def took_effect(self, membership: Membership) -> bool:
+        return any(self.peer_url in member.peer_urls for member in membership.listed)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RemoveMember(_EtcdRequest):
+class RemoveMember(EtcdStep):
     """Remove a member from etcd's member list permanently."""
 
     member_id: int
 
+    def action(self) -> str:
+        return f"remove member {self.member}"
+
+    def took_effect(self, membership: Membership) -> bool:
+        return all(member.id != self.member_id for member in membership.listed)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PromoteMember(_EtcdRequest):
+class PromoteMember(EtcdStep):
     """Promote a learner to a voter."""
 
     member_id: int
 
+    def action(self) -> str:
+        return f"promote learner {self.member}"
+
+    def took_effect(self, membership: Membership) -> bool:
+        return any(member.id == self.member_id and not member.is_learner for member in membership.listed)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class MoveLeader(_EtcdRequest):
+class MoveLeader(EtcdStep):
     """Transfer leadership to the voter `member`. `via_member` is the current leader."""
 
     member_id: int
 
+    def action(self) -> str:
+        return f"transfer leadership from {self.via_member}"
+
+    def took_effect(self, membership: Membership) -> bool:
+        return membership.leader is not None and membership.leader.name == self.member
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DisarmAlarm(_EtcdRequest):
+class DisarmAlarm(EtcdStep):
     """Disarm an alarm. `member` is the alarm's member ID in hexadecimal."""
 
     alarm: Alarm
 
+    def action(self) -> str:
+        return f"disarm the {self.alarm.kind} alarm"
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Defragment(_EtcdRequest):
-    """Rewrite a member's database file to release unused space. `via_member` equals `member`.
-
-    The proxies first move their connections to other members. `attempt` is the status entry that records this request.
-    """
-
-    attempt: DefragmentingMember
+    def took_effect(self, membership: Membership) -> bool:
+        return self.alarm not in membership.alarms
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CommitDatabase(_EtcdRequest):
+class CommitDatabase(EtcdStep):
     """Make all members commit their databases, so that they report current sizes. `member` receives the request."""
 
+    def action(self) -> str:
+        return "measure the free space in the database"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class FillLog(_EtcdRequest):
+class FillLog(EtcdStep):
     """Append `entries` no-op entries to the Raft log. `member` is the leader."""
 
     entries: int
 
+    def action(self) -> str:
+        return "trigger the Raft snapshot that the upgrade needs"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class EnableDowngrade(_EtcdRequest):
+class EnableDowngrade(EtcdStep):
     """Enable a downgrade to the minor `version`, such as `3.6`. `member` receives the request."""
 
     version: str
 
+    def action(self) -> str:
+        return f"enable the downgrade to {self.version}"
+
+    def took_effect(self, membership: Membership) -> bool:
+        return any(member.report and member.report.downgrade_target for member in membership.healthy)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CancelDowngrade(_EtcdRequest):
+class CancelDowngrade(EtcdStep):
     """Disable the downgrade. `member` receives the request."""
 
+    def action(self) -> str:
+        return "cancel the downgrade"
+
+    def took_effect(self, membership: Membership) -> bool:
+        return not any(member.report and member.report.downgrade_target for member in membership.healthy)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ChangeAuth(_EtcdRequest):
+class ChangeAuth(EtcdStep):
     """Change etcd's users and roles, one request after another. After an interruption, the next plan sends the rest."""
 
     changes: tuple[AuthChange, ...]
 
+    def action(self) -> str:
+        return "update etcd's users and roles"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CopySecret:
+class CopySecret(Step):
     """Copy a client Secret to another namespace. `uid` identifies the existing copy, and is "" if there is none.
 
     A rejection does not fail the reconcile, and is passed to the next plan.
@@ -312,68 +365,83 @@ class CopySecret:
 
     manifest: Manifest
     uid: str
-    reason: str
 
     @property
     def target(self) -> NamespacedName:
         return self.manifest["metadata"]["namespace"], self.manifest["metadata"]["name"]
 
+    def action(self) -> str:
+        return f"apply {describe_object(self.manifest)}"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DeleteCopy:
+class DeleteCopy(Step):
     """Delete a client Secret's copy if its UID still matches. A rejection does not fail the reconcile."""
 
     target: NamespacedName
     uid: str
-    reason: str
+
+    def action(self) -> str:
+        return f"delete Secret {'/'.join(self.target)}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SetFinalizers:
+class SetFinalizers(base.Patch):
     """Replace the EtcdCluster's finalizers, unless it has changed."""
 
-    uid: str
     finalizers: tuple[str, ...]
-    resource_version: str
-    reason: str
 
     @classmethod
     def of(cls, cluster: EtcdCluster, finalizers: tuple[str, ...], reason: str) -> Self:
         metadata = cluster.metadata
-        return cls(uid=metadata.uid, finalizers=finalizers, resource_version=metadata.resource_version, reason=reason)
+        return cls(
+            kind=cluster.kind,
+            name=metadata.name,
+            uid=metadata.uid,
+            resource_version=metadata.resource_version,
+            finalizers=finalizers,
+            reason=reason,
+        )
+
+    def action(self) -> str:
+        return "update the EtcdCluster"
+
+    def changes(self) -> Manifest:
+        return {"metadata": {"finalizers": list(self.finalizers)}}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CheckDeletion:
+class CheckDeletion(Step):
     """Verify with a dry run that the operator may delete an object."""
 
     old: Manifest
 
+    def action(self) -> str:
+        return f"delete {describe_object(self.old)} (dry run)"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CheckReplacement:
+class CheckReplacement(Step):
     """Verify that the API server would admit `new` after the deletion of `old`."""
 
     old: Manifest
     new: Manifest
 
+    def action(self) -> str:
+        return f"replace {describe_object(self.old)} (a dry run was rejected)"
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CheckApply:
+class CheckApply(Step):
     """Verify with a dry run that the operator may apply an object."""
 
     manifest: Manifest
 
+    def action(self) -> str:
+        return f"apply {describe_object(self.manifest)} (dry run)"
+
 
 Check = CheckDeletion | CheckReplacement | CheckApply
-MembershipStep = AddMember | RemoveMember | PromoteMember | MoveLeader
-DowngradeStep = EnableDowngrade | CancelDowngrade
-EtcdStep = MembershipStep | DowngradeStep | DisarmAlarm | Defragment | CommitDatabase | FillLog | ChangeAuth
-VolumeStep = ExpandVolume | RetainVolume
-ClientStep = CopySecret | DeleteCopy | SetFinalizers
-CertificateStep = IssueCA | IssueLeaf | StoreRequestKeys | RequestCertificate
-ObjectStep = Apply | CreateMarker | Annotate | SetOwners | Delete
-Step = ObjectStep | CertificateStep | RecordBootstrap | VolumeStep | ClientStep | EtcdStep
 
 
 class Operation(Enum):

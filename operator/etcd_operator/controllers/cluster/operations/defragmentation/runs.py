@@ -6,6 +6,7 @@ knows the cause. A request that may not have been sent is repeated. `triggers` d
 decides when a run must wait.
 """
 
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Literal
 
@@ -15,7 +16,7 @@ from etcd_operator.api.cluster.defragmentation import (
     DefragmentingMember,
     Trigger,
 )
-from etcd_operator.controllers.cluster.operations.common.steps import Defragment, Plan
+from etcd_operator.controllers.cluster.operations.common.steps import EtcdStep, Plan
 from etcd_operator.controllers.cluster.operations.defragmentation import triggers
 from etcd_operator.controllers.cluster.operations.defragmentation.blockers import (
     describe_blocker,
@@ -24,7 +25,7 @@ from etcd_operator.controllers.cluster.operations.defragmentation.blockers impor
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests, move_leader
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY, MemberState
+from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY, MemberState, defragmenting_member
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
@@ -43,6 +44,17 @@ _CAUSES: dict[Trigger, str] = {
 _SPACE_ADVICE = "The volume must hold a second copy of the database, so raise spec.storage.size."
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Defragment(EtcdStep):
+    """Rewrite a member's database file to release unused space. `via_member` equals `member`.
+
+    The proxies first move their connections to other members.
+    """
+
+    def action(self) -> str:
+        return f"defragment member {self.member}"
+
+
 def defragment_next_member(state: ClusterState) -> Plan | None:
     """Send the request to the member that the status records, or transfer leadership if only the leader remains."""
     run = running_defragmentation(state)
@@ -51,7 +63,7 @@ def defragment_next_member(state: ClusterState) -> Plan | None:
     attempt, leader = run.current_member, state.membership.leader
     if attempt is None:
         return move_leader(state, leader, (leader,), f"Member {leader.name} is defragmented next.") if leader else None
-    if attempt != state.observed.defragmenting_member:
+    if attempt != defragmenting_member(state.observed):
         return None
     return Plan.of(Defragment(member=attempt.name, via_member=attempt.name, attempt=attempt, reason=run.message))
 
@@ -98,14 +110,13 @@ def _advance(state: ClusterState, run: DefragmentationRun) -> DefragmentationRun
         return _finish(state, run, "Failed", f"Member {attempt.name} stopped during its defragmentation.")
     if member.placement.is_unavailable:
         return _finish(state, run, "Failed", f"The node of {attempt.name} failed during its defragmentation.")
+    result = state.observed.result_of(attempt)
     if member.report is None:
-        return _continue_after(state, run, member) if state.observed.has_defragment_succeeded else run
-    result = state.observed.defragment_result
-    has_result = result is not None and result.attempt == attempt
+        return _continue_after(state, run, member) if result and result.error is None else run
     has_shrunk = member.report.db_size < attempt.db_size_bytes
-    if not has_result and not has_shrunk:
+    if result is None and not has_shrunk:
         return _choose_member(state, run)  # The request was not sent, or its result was lost with the operator.
-    error = result.error if result and has_result and not has_shrunk else None
+    error = result.error if result and not has_shrunk else None
     if error is not None and error.kind not in CONNECTION_ERROR_KINDS:
         advice = _SPACE_ADVICE if "no space left on device" in error.detail else f"Check the logs of pod {member.name}."
         return _finish(

@@ -15,9 +15,9 @@ from etcd_operator.controllers.cluster.resources.records import RevertedRollout
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import requested_revision
 from etcd_operator.controllers.cluster.state.desired.upgrade import must_finish_upgrade
-from etcd_operator.controllers.cluster.state.diagnosis import MAX_CAUSE_CHARACTERS, diagnose_pod_creation
+from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod_creation
 from etcd_operator.core.kube.names import RESTART, REVISION
-from etcd_operator.core.problem import Problem
+from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem
 
 #: A full quota rejects the new pod until the quota controller has noticed the deletion, so one failure is not enough.
 POD_CREATION_TIMEOUT_SECONDS = 30

@@ -6,8 +6,6 @@ the members are replaced one at a time: a member is removed from etcd while all 
 is deleted. No progress is recorded, because the sizes of the claims and the template show what remains.
 """
 
-from datetime import timedelta
-
 from etcd_operator.controllers.cluster.operations.common.admission import volume_checks, with_checks
 from etcd_operator.controllers.cluster.operations.common.steps import (
     Annotate,
@@ -36,7 +34,7 @@ from etcd_operator.controllers.cluster.state.desired.volume_sizes import (
     is_undersized,
 )
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
-from etcd_operator.controllers.cluster.state.observation import ResizeRejection
+from etcd_operator.controllers.cluster.state.observation import Refusal
 from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster, volume_records
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import FULL_AT_CAPACITY, SETTINGS_DIGEST
@@ -46,8 +44,6 @@ from etcd_operator.core.problem import sentences
 #: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
 #: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
 EXPANSION_UNSUPPORTED_MESSAGE = "must support resize"
-#: How long to wait before a rejected expansion is requested again. Quotas and StorageClasses can change.
-EXPANSION_RETRY_INTERVAL = timedelta(minutes=5)
 #: Claim conditions that report a failed expansion.
 RESIZE_ERRORS = {"ControllerResizeError", "NodeResizeError"}
 #: Values in a claim's allocatedResourceStatuses that mean that the expansion can never succeed.
@@ -322,12 +318,10 @@ def _holds_only_known_data(state: ClusterState, member: str, member_id: str = ""
     return record.member_id not in listed - {member_id}
 
 
-def _recent_rejection(state: ClusterState, claim: Claim) -> ResizeRejection | None:
+def _recent_rejection(state: ClusterState, claim: Claim) -> Refusal | None:
     """Return the API server's recent rejection of the desired size for this claim, if any."""
-    rejection = state.observed.resize_rejections.get(claim.uid)
-    if rejection is None or rejection.size != _desired_size(state):
-        return None
-    return rejection if state.observed.at - rejection.at <= EXPANSION_RETRY_INTERVAL else None
+    refusal = state.observed.refusals.get(("PersistentVolumeClaim", claim.uid, _desired_size(state)))
+    return refusal if refusal and state.observed.at <= refusal.retry_at else None
 
 
 def _members_on_unexpandable_volumes(state: ClusterState) -> list[MemberState]:
@@ -335,7 +329,7 @@ def _members_on_unexpandable_volumes(state: ClusterState) -> list[MemberState]:
     return [member for member in state.membership.members if member.name in names]
 
 
-def _is_permanent(rejection: ResizeRejection) -> bool:
+def _is_permanent(rejection: Refusal) -> bool:
     """Whether the rejection means that the volume does not support expansion."""
     return EXPANSION_UNSUPPORTED_MESSAGE in rejection.message
 

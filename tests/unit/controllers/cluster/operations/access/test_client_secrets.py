@@ -4,15 +4,13 @@ import asyncio
 import copy
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from etcd_operator.api.cluster.access import ClientAccess
-from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, Unavailable
-from etcd_operator.controllers.cluster.execute.executor import Executor, execute_steps
+from etcd_operator.controllers.cluster.execute.executor import ClusterExecutor
 from etcd_operator.controllers.cluster.operations.common.steps import (
     Apply,
     CopySecret,
@@ -26,15 +24,17 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
 from etcd_operator.controllers.cluster.operations.order import RULES
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, named_client_leaf
 from etcd_operator.controllers.cluster.state.observation import (
-    DeliveryRejection,
     NamespacedName,
     Observation,
     ObservedClientSecrets,
+    Refusal,
+    Refusals,
 )
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.pki.inspection import inspect
+from etcd_operator.core.rejections import FailedWrites
 from support.builders import (
     NAMES,
     NOW,
@@ -50,6 +50,7 @@ from support.builders import (
     with_spec,
     without,
 )
+from support.fakes.context import make_context
 from support.manifests import secret_data
 from support.plans import only_step, plan_for
 from support.status import progressing_condition
@@ -106,7 +107,7 @@ def test_client_gets_named_client_only_certificate() -> None:
     step = only_step(observed)
     assert isinstance(step, IssueLeaf)
     kube = Recorder()
-    run_steps(kube, step)
+    run_step(kube, step)
     (manifest,) = kube.applied
     assert (manifest["metadata"]["name"], manifest["metadata"]["namespace"]) == ("a-client-web", "ns")
     assert manifest["metadata"]["ownerReferences"][0]["uid"] == UID
@@ -325,8 +326,8 @@ def test_finalizer_is_kept_while_copies_cannot_be_listed() -> None:
 
 
 def test_rejected_copy_is_reported_and_retried() -> None:
-    refusal = DeliveryRejection(message="exceeded quota", retry_at=NOW + timedelta(seconds=1))
-    observed = with_clients(SHOP, has_finalizer=True, refusals={COPY_KEY: refusal})
+    refusal = Refusal(message="exceeded quota", retry_at=NOW + timedelta(seconds=1))
+    observed = replace(with_clients(SHOP, has_finalizer=True), refusals={("Secret", *COPY_KEY): refusal})
     assert plan_for(observed).rule == "steady_state"
     assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in progressing_text(observed)
     assert isinstance(only_step(replace(observed, at=NOW + timedelta(seconds=1))), CopySecret)
@@ -383,27 +384,31 @@ class Recorder:
         return manifest
 
 
-def run_steps(kube: Recorder, *steps: Step, refusals: dict[NamespacedName, DeliveryRejection] | None = None) -> None:
-    raw = {"metadata": {"name": "a", "namespace": "ns"}}
-    executor = Executor(
-        cast(Kube, kube), cast(EtcdClient, None), {}, "", delivery_rejections={} if refusals is None else refusals
+def run_step(kube: Recorder, step: Step, refusals: Refusals | None = None) -> None:
+    executor = ClusterExecutor(
+        context=make_context(kube),
+        raw={"metadata": {"name": "a", "namespace": "ns"}},
+        failed_writes=FailedWrites(),
+        endpoints={},
+        cluster_id="",
+        refusals={} if refusals is None else refusals,
     )
-    asyncio.run(execute_steps(executor, raw, steps))
+    asyncio.run(executor.send(step))
 
 
 def test_copy_is_created_if_absent_and_updated_by_uid() -> None:
     kube = Recorder()
-    run_steps(kube, only_step(with_clients(SHOP, has_finalizer=True)))
+    run_step(kube, only_step(with_clients(SHOP, has_finalizer=True)))
     assert (len(kube.created), len(kube.applied)) == (1, 0)
     old = current_copy()
     old["data"] = {}
-    run_steps(kube, only_step(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(old)})))
+    run_step(kube, only_step(with_clients(SHOP, has_finalizer=True, copies={COPY_KEY: Secret(old)})))
     assert [item["metadata"]["uid"] for item in kube.applied] == [old["metadata"]["uid"]]
 
 
 def test_copy_is_deleted_with_uid_precondition() -> None:
     kube = Recorder()
-    run_steps(
+    run_step(
         kube,
         only_step(
             with_clients(
@@ -419,7 +424,7 @@ def test_copy_is_deleted_with_uid_precondition() -> None:
 
 def test_finalizer_patch_has_preconditions() -> None:
     kube = Recorder()
-    run_steps(kube, only_step(with_clients(SHOP)))
+    run_step(kube, only_step(with_clients(SHOP)))
     (patch,) = kube.patched
     assert patch["metadata"] == {"uid": UID, "resourceVersion": "7", "finalizers": [n.CLIENT_COPIES_FINALIZER]}
 
@@ -432,17 +437,17 @@ def test_finalizer_patch_has_preconditions() -> None:
     ],
 )
 def test_rejected_copy_does_not_fail_reconcile(error: KubeError, message: str) -> None:
-    refusals: dict[NamespacedName, DeliveryRejection] = {}
+    refusals: Refusals = {}
     step = only_step(with_clients(SHOP, has_finalizer=True))
-    run_steps(Recorder(error), step, refusals=refusals)
-    assert refusals[COPY_KEY].message == message
-    run_steps(Recorder(), step, refusals=refusals)
+    run_step(Recorder(error), step, refusals=refusals)
+    assert refusals["Secret", *COPY_KEY].message == message
+    run_step(Recorder(), step, refusals=refusals)
     assert refusals == {}
 
 
 def test_concurrently_created_secret_raises_conflict() -> None:
     with pytest.raises(Conflict):
-        run_steps(
+        run_step(
             Recorder(Conflict(status=409, reason="AlreadyExists", message="x")),
             only_step(with_clients(SHOP, has_finalizer=True)),
         )

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.controllers.cluster.operations.common.steps import Defragment
 from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
+    Defragment,
     defragmentation_deadlines,
     defragmentation_status,
 )
-from etcd_operator.controllers.cluster.state.observation import DefragmentResult, Observation
+from etcd_operator.controllers.cluster.state.observation import Observation, RequestResult
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.names import DEFRAGMENT
 from support.builders import NOW, annotated, down, make_state, observation, with_answer, with_pod, with_spec
@@ -175,16 +175,16 @@ def test_recorded_member_is_skipped_if_it_became_the_leader() -> None:
 
 def test_timeout_is_a_failure_only_if_the_file_did_not_shrink() -> None:
     observed = with_reported_status(cluster())
-    result = DefragmentResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
-    observed = replace(observed, defragment_result=result)
+    result = RequestResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
+    observed = replace(observed, last_result=result)
     assert outcome(observed).startswith("Failed: Defragmenting a-1 freed no space")
     assert outcome(with_reports(observed, "a-1", db_size=500 * MI)).startswith("Running: Defragmenting a-2.")
 
 
 def test_timeout_is_a_success_if_the_file_was_already_compact() -> None:
     observed = with_reported_status(with_request(cluster(1000, 990)))
-    result = DefragmentResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
-    assert outcome(replace(observed, defragment_result=result)).startswith("Running: Defragmenting a-2.")
+    result = RequestResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
+    assert outcome(replace(observed, last_result=result)).startswith("Running: Defragmenting a-2.")
 
 
 def test_timeout_means_defragmenting_only_without_evidence_of_the_end() -> None:
@@ -192,13 +192,13 @@ def test_timeout_means_defragmenting_only_without_evidence_of_the_end() -> None:
         return make_state(observed).membership.members[1].unhealthy_reason
 
     observed = with_reported_status(cluster())
-    success = DefragmentResult(attempt=only_step(observed).attempt, error=None)
+    success = RequestResult(attempt=only_step(observed).attempt, error=None)
     answer = replace(observed.answers["a-1"], linearizable=False, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
     silent = with_answer(observed, "a-1", replace(answer, status=None, members=None))
     assert reason(silent) == "Defragmenting"
     assert reason(with_answer(observed, "a-1", answer)) == "HealthCheckFailed"
-    assert reason(replace(silent, defragment_result=success)) == "HealthCheckFailed"
-    assert outcome(replace(silent, defragment_result=success)).startswith("Running: Waiting to defragment a-2.")
+    assert reason(replace(silent, last_result=success)) == "HealthCheckFailed"
+    assert outcome(replace(silent, last_result=success)).startswith("Running: Waiting to defragment a-2.")
 
 
 def test_cluster_stays_ready_briefly_while_the_last_pod_becomes_ready() -> None:

@@ -6,14 +6,14 @@ import pytest
 
 from etcd_operator.controllers.cluster.operations.common.steps import (
     CommitDatabase,
-    Defragment,
     DisarmAlarm,
     MoveLeader,
     Outcome,
     Plan,
 )
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import Defragment
 from etcd_operator.controllers.cluster.operations.order import plan
-from etcd_operator.controllers.cluster.state.observation import DefragmentResult, Observation
+from etcd_operator.controllers.cluster.state.observation import Observation, RequestResult
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from support.builders import answer, down, make_desired, make_state, observation
 from support.plans import only_step, plan_for
@@ -78,8 +78,8 @@ def test_corruption_blocks_quota_remediation() -> None:
 
 def test_ineffective_defragmentation_is_not_repeated() -> None:
     observed = with_reported_status(with_db_sizes((1, 1), (2, 1), (2, 1)))
-    result = DefragmentResult(attempt=only_step(observed).attempt, error=None)
-    observed = with_reported_status(replace(observed, defragment_result=result))
+    result = RequestResult(attempt=only_step(observed).attempt, error=None)
+    observed = with_reported_status(replace(observed, last_result=result))
     assert plan_for(observed).steps == ()
     assert "Defragmenting a-1 freed no space" in alarm_message(observed)
 

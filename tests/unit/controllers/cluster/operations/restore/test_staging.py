@@ -541,6 +541,6 @@ def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
 def test_missing_backup_is_reported_and_blocks_bootstrap() -> None:
     observed = with_spec(observation(recorded=False), bootstrap={"from": {"backupRef": {"name": "none"}}})
     observed = replace(observed, backup_problem=not_found_problem("EtcdBackup", "none"))
-    observed = with_object(observed, "config_maps", live(plan_for(observed).steps[0].manifest))  # type: ignore[union-attr]
+    observed = with_object(observed, "config_maps", live(plan_for(observed).steps[0].manifest))  # type: ignore[attr-defined]
     assert plan_for(observed).steps == ()
     assert "EtcdBackup none does not exist" in plan_for(observed).waiting

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.base import Condition
+from etcd_operator.controllers.cluster.execute.executor import EXPANSION_RETRY_DELAY
 from etcd_operator.controllers.cluster.operations.common.steps import (
     AddMember,
     Annotate,
@@ -19,7 +20,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
 from etcd_operator.controllers.cluster.operations.healing.grace_period import choose_remediation
 from etcd_operator.controllers.cluster.operations.storage.expansion import describe_expansion_problem
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.observation import Observation, ResizeRejection
+from etcd_operator.controllers.cluster.state.observation import Observation, Refusal
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.model import Member, MemberList
 from etcd_operator.core.kube import names as n
@@ -70,11 +71,11 @@ def larger(members: int = 3, **spec: Any) -> Observation:
 def with_rejected_resize(observed: Observation, message: str = RESIZE_UNSUPPORTED, *members: str) -> Observation:
     """Record that the API server rejected the expansion of these members' claims (default: all)."""
     answers = {
-        claim.uid: ResizeRejection(size=LARGER, message=message, at=NOW)
+        (claim.kind, claim.uid, LARGER): Refusal(message=message, retry_at=NOW + EXPANSION_RETRY_DELAY)
         for name, claim in observed.objects.claims.items()
         if not members or name.removeprefix("data-") in members
     }
-    return replace(observed, resize_rejections={**observed.resize_rejections, **answers})
+    return replace(observed, refusals={**observed.refusals, **answers})
 
 
 def with_resized_claims(observed: Observation, *members: str, given: bool = True) -> Observation:
@@ -262,7 +263,7 @@ def test_member_is_readded_while_old_claim_terminates() -> None:
 
 
 def test_resize_is_retried_after_operator_restart() -> None:
-    observed = replace(without_member(unexpandable(), "a-1"), resize_rejections={})
+    observed = replace(without_member(unexpandable(), "a-1"), refusals={})
     step = only_step(observed)
     assert isinstance(step, ExpandVolume)
     assert step.claim == "data-a-1"

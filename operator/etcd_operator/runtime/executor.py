@@ -1,0 +1,142 @@
+"""Sends the steps of a plan, and records the writes that fail.
+
+A write that fails is either transient or rejected. A transient failure is retried without being reported. A rejection
+is a `Problem` for the user. The clients refuse every write once this process may have lost its Lease.
+"""
+
+from dataclasses import dataclass, replace
+from textwrap import shorten
+from typing import ClassVar
+
+import structlog
+
+from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost, NotFound
+from etcd_operator.clients.kube.resources import BY_KIND
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.helper.pod import with_pull_secrets
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem
+from etcd_operator.core.rejections import FailedWrites, Write, write_of
+from etcd_operator.core.steps import Apply, Create, Delete, Patch, Step
+from etcd_operator.runtime.controller import Context
+
+log = structlog.get_logger(__name__)
+
+REQUEST_REJECTED = "RequestRejected"
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """A write that failed.
+
+    Attributes:
+        rejection: None while the failure may be transient. Its `requeue_after` is the delay before a retry.
+        is_new: Whether the previous attempt of this write was not a rejection.
+    """
+
+    error: Exception
+    rejection: Problem | None = None
+    is_new: bool = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class Executor:
+    """Executes steps for the object `raw`. A controller with its own steps extends `send` in a subclass."""
+
+    #: The exceptions that mean a failed write. Any other exception is a bug.
+    write_errors: ClassVar[tuple[type[Exception], ...]] = (KubeError, EtcdError)
+
+    context: Context
+    raw: Manifest
+    failed_writes: FailedWrites
+
+    @property
+    def kube(self) -> Kube:
+        return self.context.kube
+
+    @property
+    def namespace(self) -> str:
+        return str(self.raw["metadata"]["namespace"])
+
+    async def attempt(self, step: Step, rule: str = "") -> Failure | None:
+        """Send one step, and record the result. Return None on success. Raises `LeadershipLost`."""
+        write, started_at = self.identify(rule, step), self.context.clock.monotonic()
+        try:
+            await self.send(step)
+        except LeadershipLost:
+            raise
+        except self.write_errors as error:
+            return self.record_failure(write, error, started_at)
+        self.failed_writes.forget(write)
+        if step.event:
+            self.context.events.emit(self.raw, step.event.type, step.event.reason, step.event.message)
+        return None
+
+    def record_failure(self, write: Write, error: Exception, started_at: float) -> Failure:
+        """Record a failed write that was sent at the monotonic time `started_at`."""
+        grace_seconds = self.grace_seconds(error)
+        if grace_seconds is None:
+            return Failure(error)
+        is_new = write not in self.failed_writes.rejections(started_at)
+        problem, now = self.describe(write.action, error), self.context.clock.monotonic()
+        delay = self.failed_writes.record(write, problem, grace_seconds=grace_seconds, started_at=started_at, now=now)
+        if not delay:
+            return Failure(error)
+        log.warning("write.rejected", action=write.action, error=str(error))
+        return Failure(error, replace(problem, requeue_after=delay), is_new)
+
+    def identify(self, rule: str, step: Step) -> Write:
+        """Return the key under which a failure of the step is stored."""
+        return write_of(rule, step)
+
+    def grace_seconds(self, error: Exception) -> float | None:
+        """Return how long an error must persist before it counts as a rejection, or None if it never does."""
+        return 0.0 if isinstance(error, Forbidden | Invalid) else None
+
+    def describe(self, action: str, error: Exception) -> Problem:
+        """Describe a rejected write for conditions and events."""
+        has_response = isinstance(error, KubeError) and error.status
+        cause = shorten(error.args[0], MAX_CAUSE_CHARACTERS) if has_response else "the API server did not respond"
+        message = f"Cannot {action}: {cause.rstrip('.')}. The operator retries until the cause is fixed."
+        return Problem(reason=REQUEST_REJECTED, message=message)
+
+    async def send(self, step: Step) -> None:
+        """Send the step's requests. Raises one of `write_errors`."""
+        match step:
+            case Create():
+                await self._create(step)
+            case Apply():
+                await self.kube.apply(step.manifest)
+            case Patch():
+                await self._patch(step)
+            case Delete():
+                await self.kube.delete(
+                    BY_KIND[step.kind],
+                    step.namespace or self.namespace,
+                    step.name,
+                    uid=step.uid or None,
+                    propagation=step.propagation,
+                    grace=step.grace_seconds,
+                )
+            case _:
+                raise TypeError(f"{type(self).__name__} cannot send {type(step).__name__}")
+
+    async def _create(self, step: Create) -> None:
+        try:
+            await self.kube.create(with_pull_secrets(step.manifest, self.context.settings.agent_pull_secrets))
+        except Conflict as error:
+            if not (step.may_exist and error.already_exists):
+                raise
+
+    async def _patch(self, step: Patch) -> None:
+        patch = step.changes()
+        if step.uid:
+            patch = {**patch, "metadata": {**patch.get("metadata", {}), "uid": step.uid}}
+        if step.resource_version:
+            patch = {**patch, "metadata": {**patch.get("metadata", {}), "resourceVersion": step.resource_version}}
+        try:
+            await self.kube.patch(BY_KIND[step.kind], step.namespace or self.namespace, step.name, patch, kind="merge")
+        except NotFound:
+            if not step.may_be_gone:
+                raise
