@@ -50,9 +50,10 @@ LOGIN_INTERVAL_SECONDS = 2.0
 HEARTBEAT_INTERVAL_SECONDS = 1.0
 HEARTBEAT_TIMEOUT_SECONDS = 60.0
 
-#: Name of the Kopf task that runs all watches, and how long it may be missing before the watches are restarted.
-WATCHES_TASK = "multidimensional multitasker"
-WATCHES_TASK_TIMEOUT_SECONDS = 6.0
+#: The longest delay before Kopf retries a request.
+MAX_RETRY_SECONDS = 10.0
+#: Kopf is restarted after this many heartbeats without an open request. They must outlast `MAX_RETRY_SECONDS`.
+MAX_IDLE_HEARTBEATS = 15
 
 #: What one watch covers: a resource and a namespace, or None for all.
 Scope = tuple[Resource, str | None]
@@ -153,11 +154,12 @@ class Watcher:
         self._wake = lambda: loop.call_soon_threadsafe(stop.set)
         if self._stopped:
             stop.set()
+        activity = _Activity()
         # Create this task before Kopf starts, so that Kopf does not cancel it.
-        monitor_task = asyncio.create_task(self._monitor_kopf())
+        monitor_task = asyncio.create_task(self._monitor_kopf(activity))
         kopf_task = asyncio.create_task(
             kopf.operator(
-                registry=self._registry(),
+                registry=self._registry(activity),
                 settings=self._settings(),
                 standalone=True,
                 stop_flag=stop,
@@ -175,25 +177,25 @@ class Watcher:
         with contextlib.suppress(asyncio.CancelledError):
             await kopf_task
 
-    async def _monitor_kopf(self) -> None:
-        """Update the heartbeat, and return if Kopf keeps running after its watch task has ended.
+    async def _monitor_kopf(self, activity: "_Activity") -> None:
+        """Update the heartbeat, and return if Kopf has stopped watching without exiting.
 
-        This was observed when Kopf was stopped while waiting for credentials. The task name is internal to Kopf. If it
-        changes, the watches restart every few seconds, which the tests detect.
+        This was observed when Kopf was stopped while waiting for credentials. The loop counts heartbeats, because
+        time also passes while the process is suspended.
         """
-        last_running_at = monotonic()  # The task may start and end between two heartbeats.
-        while True:
+        idle_heartbeats = 0
+        while self._stopped or idle_heartbeats < MAX_IDLE_HEARTBEATS:
             self._last_heartbeat = monotonic()
-            # Look for the task first. The time alone also passes while the process is suspended.
-            if any(task.get_name() == WATCHES_TASK for task in asyncio.all_tasks()):
-                last_running_at = self._last_heartbeat
-            elif not self._stopped and self._last_heartbeat - last_running_at >= WATCHES_TASK_TIMEOUT_SECONDS:
-                return
+            idle_heartbeats = 0 if activity.check() else idle_heartbeats + 1
             await asyncio.sleep(HEARTBEAT_INTERVAL_SECONDS)
 
-    def _registry(self) -> kopf.OperatorRegistry:
+    def _registry(self, activity: "_Activity") -> kopf.OperatorRegistry:
+        async def login(**_: Any) -> kopf.AiohttpSession:
+            activity.record_attempt()
+            return await self._login(activity)
+
         registry = kopf.OperatorRegistry()
-        kopf.on.login(registry=registry, id="login")(self._login)
+        kopf.on.login(registry=registry, id="login")(login)
         for resource in self._resources:
             _on_event(registry, resource)(self._handler(resource))
         return registry
@@ -250,7 +252,7 @@ class Watcher:
         except RuntimeError:
             self.stop()  # The controllers' event loop is closed.
 
-    async def _login(self, **_: Any) -> kopf.AiohttpSession:
+    async def _login(self, activity: "_Activity") -> kopf.AiohttpSession:
         """Create Kopf's HTTP session. The middleware refreshes the credentials afterward."""
         try:
             connection = await Connection.open()
@@ -267,7 +269,7 @@ class Watcher:
         session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=0),
             headers={"User-Agent": f"{MANAGER}/watch"},
-            middlewares=[self._update_cache, self._middleware(connection)],
+            middlewares=[activity.track, self._update_cache, self._middleware(connection)],
             request_class=Request,
             response_class=_Response,
             trust_env=True,
@@ -352,6 +354,36 @@ class Watcher:
         return response
 
 
+class _Activity:
+    """Tells from the requests of its session whether one run of Kopf still watches, or still tries to."""
+
+    def __init__(self) -> None:
+        self._has_new_attempt = False
+        self._pending_requests = 0
+        self._responses: list[aiohttp.ClientResponse] = []
+
+    def record_attempt(self) -> None:
+        self._has_new_attempt = True
+
+    async def track(self, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+        """A middleware that records every request."""
+        self._pending_requests += 1
+        try:
+            response = await handler(request)
+        finally:
+            self._pending_requests -= 1
+            self.record_attempt()
+        self._responses.append(response)
+        return response
+
+    def check(self) -> bool:
+        """Return whether a request or response is open, or whether Kopf has made an attempt since the last check."""
+        self._responses = [response for response in self._responses if not response.closed]
+        is_active = self._has_new_attempt or self._pending_requests > 0 or bool(self._responses)
+        self._has_new_attempt = False
+        return is_active
+
+
 class _Response(aiohttp.ClientResponse):
     """A response whose JSON body a middleware can replace."""
 
@@ -392,7 +424,7 @@ class _Backoffs:
         wait = 0.2
         while True:
             yield wait * random.uniform(0.5, 1.0)
-            wait = min(2 * wait, 10.0)
+            wait = min(2 * wait, MAX_RETRY_SECONDS)
 
 
 def _on_event(registry: kopf.OperatorRegistry, resource: Resource) -> Callable[[Callable[..., Any]], Any]:

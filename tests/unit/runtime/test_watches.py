@@ -81,7 +81,9 @@ async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypa
     monkeypatch.setenv("KUBECONFIG", str(config))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     monkeypatch.setattr("etcd_operator.clients.kube.connection.RELOAD_INTERVAL_SECONDS", 0)
-    login = await Watcher((), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)._login()
+    login = await Watcher((), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)._login(
+        watches._Activity()
+    )
 
     renewed = {"client-certificate-data": encoded(OTHER.cert_pem), "client-key-data": encoded(OTHER.key_pem)}
     config.write_bytes(kubeconfig({**CLUSTER, "server": url}, renewed))
@@ -93,9 +95,9 @@ async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypa
 
 @pytest.fixture
 async def impatient_watcher(monkeypatch: pytest.MonkeyPatch) -> Watcher:
-    """A watcher that gives up on Kopf after 50 ms without its watch task."""
+    """A watcher that gives up on Kopf after five heartbeats of 10 ms without a request."""
     monkeypatch.setattr(watches, "HEARTBEAT_INTERVAL_SECONDS", 0.01)
-    monkeypatch.setattr(watches, "WATCHES_TASK_TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr(watches, "MAX_IDLE_HEARTBEATS", 5)
     return Watcher(("EtcdCluster",), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)
 
 
@@ -103,12 +105,8 @@ async def test_watches_continue_after_the_process_was_suspended(
     impatient_watcher: Watcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def run_with_a_pause(**_: object) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        task.set_name(watches.WATCHES_TASK)
-        await asyncio.sleep(0.02)
         time.sleep(0.1)  # noqa: ASYNC251 - stops the event loop, as SIGSTOP would
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0.015)
 
     monkeypatch.setattr(kopf, "operator", run_with_a_pause)
     await impatient_watcher.run()
@@ -130,3 +128,19 @@ async def test_stuck_kopf_is_reported_without_a_traceback_of_its_thread(
         await impatient_watcher.run()
     await asyncio.to_thread(threads[0].join)
     assert not uncaught
+
+
+async def test_silent_watch_counts_as_activity_until_it_is_closed() -> None:
+    async def stream(request: web.BaseRequest) -> web.StreamResponse:
+        response = web.StreamResponse()
+        await response.prepare(request)
+        await finished.wait()
+        return response
+
+    finished = asyncio.Event()
+    activity = watches._Activity()
+    async with test_utils.RawTestServer(stream) as server, aiohttp.ClientSession(middlewares=[activity.track]) as http:
+        async with http.get(server.make_url("/")):
+            assert [activity.check(), activity.check()] == [True, True]
+        assert not activity.check()
+        finished.set()
