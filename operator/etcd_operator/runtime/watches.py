@@ -1,8 +1,8 @@
 """Feeds the watch cache from Kopf's watches, and converts their events to work queue keys.
 
 Kopf watches the operator's custom resources and the objects that they own. It writes nothing: no finalizers, progress
-annotations or Events. Listed objects go directly to the cache, because Kopf would start a task for each of them, and
-does not report the deletions that it missed before a list.
+annotations or Events. A middleware of its HTTP session stores each list in the cache, because Kopf reports neither
+the end of a list nor the deletions that it missed before one.
 
 Kopf runs in a separate thread with its own event loop. When it exits, it cancels every task on its loop that started
 after it. On a shared loop, restarting Kopf after an unrecoverable error would also cancel the controllers.
@@ -27,7 +27,7 @@ from etcd_operator.clients.kube.client import RequestObserver
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.decoding import check_event, check_page
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, JOBS, OWN_KINDS, Resource
-from etcd_operator.core.budget import BudgetError
+from etcd_operator.core.budget import MIB, Budget, BudgetError, check_limits, count_values
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
@@ -42,8 +42,10 @@ from etcd_operator.runtime.controller import Key
 #: Events for these resources are mapped to a custom resource through the object's labels and annotations.
 OWNED_RESOURCES = (*CLUSTER_KINDS.values(), JOBS)
 
-#: Objects per page of a list. A page that exceeds `MAX_PAGE_BYTES` is requested again with fewer objects.
-PAGE_SIZE, MAX_PAGE_BYTES = 250, 4 * 1024**2
+#: Objects per page of a list.
+PAGE_SIZE = 100
+#: A larger page is requested again with fewer objects. Kopf keeps one parsed page of every kind in memory.
+PAGE_BUDGET = Budget(max_bytes=4 * MIB, max_values=150_000)
 #: Interval between attempts to load credentials.
 LOGIN_INTERVAL_SECONDS = 2.0
 #: The watch thread counts as dead if its event loop produces no heartbeat within the timeout.
@@ -210,6 +212,7 @@ class Watcher:
         settings.networking.connect_timeout = 5
         settings.networking.request_timeout = 60
         settings.networking.error_backoffs = _Backoffs()
+        settings.queueing.idle_timeout = 0.1  # An idle worker keeps its object in memory.
         settings.queueing.exit_timeout = 0.5
         for owned in OWNED_RESOURCES:
             settings.watching.label_selectors[owned.group, owned.version, owned.plural] = (
@@ -219,6 +222,8 @@ class Watcher:
 
     def _handler(self, resource: Resource) -> Callable[..., Any]:
         async def handle(event: Any, **_: Any) -> None:
+            if event["type"] is None:  # A listed object, which `_list_page` has stored.
+                return
             raw = event["object"]
             metadata = raw["metadata"]
             if event["type"] == "DELETED":
@@ -327,7 +332,7 @@ class Watcher:
     async def _list_page(
         self, scope: Scope, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """Request the next page of a list and store it. The response has no items left for Kopf."""
+        """Request the next page of a list and store it. Kopf receives placeholders for oversized objects."""
         while True:
             page_size = self._page_sizes.get(scope, PAGE_SIZE)
             request.url = request.url.update_query(limit=page_size)
@@ -336,21 +341,24 @@ class Watcher:
                 return response
             # A page with one object needs no limit here, because the API server limits the size of an object.
             with contextlib.suppress(BudgetError):
-                content = await read_body(response, MAX_PAGE_BYTES if page_size > 1 else sys.maxsize)
+                content = await read_body(response, PAGE_BUDGET.max_bytes if page_size > 1 else sys.maxsize)
+                values = count_values(content)
+                if page_size > 1:
+                    check_limits(PAGE_BUDGET, values=values)
                 break
             self._page_sizes[scope] = max(1, page_size // 4)
-        if len(content) < MAX_PAGE_BYTES / 4:
+        if len(content) < PAGE_BUDGET.max_bytes / 4 and values < PAGE_BUDGET.max_values / 4:
             self._page_sizes[scope] = min(PAGE_SIZE, 2 * page_size)
         metadata, items = check_page(content)
-        page = {"metadata": metadata}
+        page: Manifest = {"metadata": metadata, "items": [item.parse() for item in items]}
         if "continue" not in request.url.query:
             self._notify(self._cache.begin_list, *scope)
-        self._notify(self._cache.add_page, *scope, [Entry.of(scope[0], item.parse()) for item in items])
-        if not page["metadata"].get("continue"):
+        self._notify(self._cache.add_page, *scope, [Entry.of(scope[0], raw) for raw in page["items"]])
+        if not metadata.get("continue"):
             self._notify(self._cache.end_list, *scope, version_of(page))
             self._notify(self._on_list)
         assert isinstance(response, _Response)
-        response.replacement = {"metadata": page["metadata"], "items": []}
+        response.replacement = page
         return response
 
 

@@ -15,6 +15,7 @@ from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.decoding import OBJECT_BUDGET
 from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS
+from etcd_operator.core.budget import MIB, Budget
 from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
 from etcd_operator.runtime import watches
 from etcd_operator.runtime.watches import Watcher
@@ -102,10 +103,13 @@ async def test_broken_watch_is_bypassed_and_its_missed_deletion_is_found(
         assert client.requests == ["list"]
 
 
+@pytest.mark.parametrize(
+    "budget", [Budget(max_bytes=MAX_OBJECT_BYTES, max_values=1000), Budget(max_bytes=4 * MIB, max_values=10)]
+)
 async def test_large_objects_are_listed_in_small_pages_and_not_stored(
-    proxy: FaultyProxy, kube: Kube, namespace: str, monkeypatch: pytest.MonkeyPatch
+    proxy: FaultyProxy, kube: Kube, namespace: str, monkeypatch: pytest.MonkeyPatch, budget: Budget
 ) -> None:
-    monkeypatch.setattr(watches, "MAX_PAGE_BYTES", MAX_OBJECT_BYTES)
+    monkeypatch.setattr(watches, "PAGE_BUDGET", budget)
     large = {f"large-{number}": "x" * MAX_OBJECT_BYTES for number in range(3)}
     for name, value in large.items():
         await kube.apply(config_map(namespace, name, value, cluster="b"))
