@@ -79,14 +79,6 @@ spec:
                   message: 'must be Retain for a manual target: the operator cannot revert an API server that you
                     configure yourself'
                   rule: '!has(self.target.manual) || self.deletionPolicy != ''Revert'''
-                - fieldPath: .migration
-                  message: may be set only with spec.target.kubeadm
-                  rule: '!has(self.migration) || has(self.target.kubeadm)'
-                - fieldPath: .migration
-                  message: 'cannot be combined with acceptDifferentData, allowHostCluster, deletionPolicy Revert
-                    or stackedEtcd Retire: wait until the EtcdMigration has completed'
-                  rule: '!has(self.migration) || (!self.acceptDifferentData && !self.allowHostCluster && self.deletionPolicy
-                    == ''Retain'' && self.stackedEtcd == ''Keep'')'
                 - fieldPath: .stackedEtcd
                   message: may be Retire only with spec.target.kubeadm
                   rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
@@ -332,54 +324,6 @@ spec:
                             The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
-                migration:
-                  description: Set and removed by an EtcdMigration. While it is set, the API servers change only
-                    at that migration's cutover.
-                  type: object
-                  required:
-                    - name
-                    - stage
-                  x-kubernetes-validations:
-                    - message: must have fenceID and sourceClusterID in stage Standby
-                      rule: self.stage != 'Standby' || (has(self.fenceID) && has(self.sourceClusterID))
-                  properties:
-                    name:
-                      description: Name of the EtcdMigration, in the binding's namespace.
-                      type: string
-                      minLength: 1
-                      maxLength: 253
-                    stage:
-                      description: |-
-                        Check only inspects the control plane. Standby starts an agent pod on every control plane node, which must happen before the migration blocks writes to the EtcdCluster.
-
-                        Each agent switches its API server once the EtcdCluster has the copied data and accepts writes, provided that the source etcd still rejects writes. If you return to Check or delete the binding, the agents are deleted as soon as the EtcdCluster is empty and accepts writes. They are kept if it may already be serving the copied data.
-                      type: string
-                      enum:
-                        - Check
-                        - Standby
-                    fenceID:
-                      description: |-
-                        Member ID, in hexadecimal, of the CORRUPT alarm with which this cutover blocks writes (the fence).
-
-                        Changing it replaces the agent pods.
-                      type: string
-                      minLength: 1
-                      maxLength: 16
-                      pattern: ^[0-9a-f]+$
-                    sourceClusterID:
-                      description: Cluster ID of the etcd that every API server must currently use, in hexadecimal.
-                      type: string
-                      minLength: 1
-                      maxLength: 16
-                      pattern: ^[0-9a-f]+$
-                    probe:
-                      description: Change this number to check again that every agent pod is running, then wait
-                        until ReadyForCutover is True or False for the new generation. Unless the number is 0, every
-                        agent must also see the alarm that blocks writes to the source etcd.
-                      type: integer
-                      minimum: 0
-                      maximum: 2147483647
-                      default: 0
                 stackedEtcd:
                   description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
                     them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
@@ -547,11 +491,18 @@ spec:
                       format: date-time
                       maxLength: 64
                 migration:
-                  description: Progress of spec.migration. Omitted without it.
+                  description: Present while an EtcdMigration controls the binding. The API servers then change
+                    only at its cutover.
                   type: object
                   properties:
+                    observedInstructions:
+                      description: The value of the annotation externaletcd.io/migration-instructions that this
+                        status is based on.
+                      type: string
+                      maxLength: 512
                     switched:
-                      description: Whether every API server uses the EtcdCluster. spec.migration can then be removed.
+                      description: Whether every API server uses the EtcdCluster. The migration then hands the binding
+                        over.
                       type: boolean
                     nodes:
                       description: The control plane nodes, as last observed.
@@ -593,7 +544,7 @@ spec:
                   description: |-
                     Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
 
-                    ReadyForCutover is present only with spec.migration. It is True if the checks passed (stage Check), or if every agent pod is waiting or has switched its API server (stage Standby). It is False if a problem prevents the cutover, and Unknown until the result is known. Ignore it once the EtcdCluster accepts writes with the copied data.
+                    ReadyForCutover is present only during a migration. It is True if the checks passed (stage Check), or if every agent pod is waiting or has switched its API server (stage Standby). It is False if a problem prevents the cutover, and Unknown until the result is known. Ignore it once the EtcdCluster accepts writes with the copied data.
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -76,8 +76,6 @@ spec:
                 - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To
                     undo the restore, delete the EtcdCluster'
                   rule: '!has(self.newCluster) || !self.rollback'
-                - message: forMigration requires clusterRef
-                  rule: '!has(self.newCluster) || !self.forMigration'
               properties:
                 clusterRef:
                   description: |-
@@ -437,7 +435,7 @@ spec:
                   description: |-
                     How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
-                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply with forMigration.
+                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply to the restore of an EtcdMigration.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
@@ -447,16 +445,6 @@ spec:
                     - message: 'is immutable: delete this EtcdRestore and create another'
                       rule: self == oldSelf
                   default: 30m
-                forMigration:
-                  description: |-
-                    Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
-
-                    The copy keeps the source's revisions, its history, and the alarm with which the migration blocks writes (the fence). The EtcdCluster must have that alarm before the restore, and still rejects writes afterward. A rollback returns to the previous data and disarms the alarm. A rollback is refused once writes to the copy have been enabled.
-                  type: boolean
-                  x-kubernetes-validations:
-                    - message: 'is immutable: delete this EtcdRestore and create another'
-                      rule: self == oldSelf
-                  default: false
             status:
               description: Observed state of the restore.
               type: object

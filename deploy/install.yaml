@@ -265,59 +265,6 @@ spec:
                 - Proxy
                 - Members
                 type: string
-              migration:
-                description: Set and removed by an EtcdMigration. While it is set, the API servers change only at
-                  that migration's cutover.
-                properties:
-                  fenceID:
-                    description: 'Member ID, in hexadecimal, of the CORRUPT alarm with which this cutover blocks
-                      writes (the fence).
-
-
-                      Changing it replaces the agent pods.'
-                    maxLength: 16
-                    minLength: 1
-                    pattern: ^[0-9a-f]+$
-                    type: string
-                  name:
-                    description: Name of the EtcdMigration, in the binding's namespace.
-                    maxLength: 253
-                    minLength: 1
-                    type: string
-                  probe:
-                    default: 0
-                    description: Change this number to check again that every agent pod is running, then wait until
-                      ReadyForCutover is True or False for the new generation. Unless the number is 0, every agent
-                      must also see the alarm that blocks writes to the source etcd.
-                    maximum: 2147483647
-                    minimum: 0
-                    type: integer
-                  sourceClusterID:
-                    description: Cluster ID of the etcd that every API server must currently use, in hexadecimal.
-                    maxLength: 16
-                    minLength: 1
-                    pattern: ^[0-9a-f]+$
-                    type: string
-                  stage:
-                    description: 'Check only inspects the control plane. Standby starts an agent pod on every control
-                      plane node, which must happen before the migration blocks writes to the EtcdCluster.
-
-
-                      Each agent switches its API server once the EtcdCluster has the copied data and accepts writes,
-                      provided that the source etcd still rejects writes. If you return to Check or delete the binding,
-                      the agents are deleted as soon as the EtcdCluster is empty and accepts writes. They are kept
-                      if it may already be serving the copied data.'
-                    enum:
-                    - Check
-                    - Standby
-                    type: string
-                required:
-                - name
-                - stage
-                type: object
-                x-kubernetes-validations:
-                - message: must have fenceID and sourceClusterID in stage Standby
-                  rule: self.stage != 'Standby' || (has(self.fenceID) && has(self.sourceClusterID))
               prefix:
                 default: /registry
                 description: 'Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
@@ -447,14 +394,6 @@ spec:
               message: 'must be Retain for a manual target: the operator cannot revert an API server that you configure
                 yourself'
               rule: '!has(self.target.manual) || self.deletionPolicy != ''Revert'''
-            - fieldPath: .migration
-              message: may be set only with spec.target.kubeadm
-              rule: '!has(self.migration) || has(self.target.kubeadm)'
-            - fieldPath: .migration
-              message: 'cannot be combined with acceptDifferentData, allowHostCluster, deletionPolicy Revert or
-                stackedEtcd Retire: wait until the EtcdMigration has completed'
-              rule: '!has(self.migration) || (!self.acceptDifferentData && !self.allowHostCluster && self.deletionPolicy
-                == ''Retain'' && self.stackedEtcd == ''Keep'')'
             - fieldPath: .stackedEtcd
               message: may be Retire only with spec.target.kubeadm
               rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
@@ -488,7 +427,7 @@ spec:
                   use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.
 
 
-                  ReadyForCutover is present only with spec.migration. It is True if the checks passed (stage Check),
+                  ReadyForCutover is present only during a migration. It is True if the checks passed (stage Check),
                   or if every agent pod is waiting or has switched its API server (stage Standby). It is False if
                   a problem prevents the cutover, and Unknown until the result is known. Ignore it once the EtcdCluster
                   accepts writes with the copied data.'
@@ -586,7 +525,8 @@ spec:
                 maxLength: 4096
                 type: string
               migration:
-                description: Progress of spec.migration. Omitted without it.
+                description: Present while an EtcdMigration controls the binding. The API servers then change only
+                  at its cutover.
                 properties:
                   nodes:
                     description: The control plane nodes, as last observed.
@@ -618,8 +558,14 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  observedInstructions:
+                    description: The value of the annotation externaletcd.io/migration-instructions that this status
+                      is based on.
+                    maxLength: 512
+                    type: string
                   switched:
-                    description: Whether every API server uses the EtcdCluster. spec.migration can then be removed.
+                    description: Whether every API server uses the EtcdCluster. The migration then hands the binding
+                      over.
                     type: boolean
                 type: object
               observedGeneration:
@@ -6508,19 +6454,6 @@ spec:
                 required:
                 - identityRef
                 type: object
-              forMigration:
-                default: false
-                description: 'Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
-
-
-                  The copy keeps the source''s revisions, its history, and the alarm with which the migration blocks
-                  writes (the fence). The EtcdCluster must have that alarm before the restore, and still rejects
-                  writes afterward. A rollback returns to the previous data and disarms the alarm. A rollback is
-                  refused once writes to the copy have been enabled.'
-                type: boolean
-                x-kubernetes-validations:
-                - message: 'is immutable: delete this EtcdRestore and create another'
-                  rule: self == oldSelf
               from:
                 description: Backup to restore. Exactly one field must be set. Immutable.
                 properties:
@@ -6856,8 +6789,8 @@ spec:
 
                   If the members have not switched to the requested data by then, the request fails and changes
                   no data. The time includes the safety snapshot and the download, so raise it for a large database.
-                  With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply with
-                  forMigration.'
+                  With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply to
+                  the restore of an EtcdMigration.'
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -6877,8 +6810,6 @@ spec:
             - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To undo
                 the restore, delete the EtcdCluster'
               rule: '!has(self.newCluster) || !self.rollback'
-            - message: forMigration requires clusterRef
-              rule: '!has(self.newCluster) || !self.forMigration'
           status:
             description: Observed state of the restore.
             properties:

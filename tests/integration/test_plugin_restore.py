@@ -135,8 +135,9 @@ def test_nothing_is_created_for_a_bad_file_or_without_confirmation(
 
 
 def test_restore_of_a_migration_is_not_rolled_back(plugin: Plugin, kubectl: Kubectl) -> None:
-    raw = manifest(forMigration=True, safetySnapshot=False)
-    kubectl.ok("create", "-f", "-", stdin={**raw, "metadata": {"name": raw["metadata"]["name"]}})
+    raw = manifest(for_migration=True, safetySnapshot=False)
+    metadata = {key: raw["metadata"][key] for key in ("name", "annotations")}
+    kubectl.ok("create", "-f", "-", stdin={**raw, "metadata": metadata})
     progress = {"id": REQUEST_ID, "phase": "Completed", "message": "Done.", "since": LONG_AGO}
     set_status(kubectl, "etcdcluster/a", {"restore": progress})
     assert_one_line_error(plugin.try_run("restore", "a", "--rollback", "--yes"), "belongs to an EtcdMigration")

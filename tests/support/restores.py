@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
+from etcd_operator.api.base import MIGRATION_UID
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
@@ -22,14 +23,17 @@ NEW_CLUSTER: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
 
 
 def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
+    """Build an EtcdRestore. With `for_migration=True`, it has the annotation of an EtcdMigration."""
+    for_migration = spec.pop("for_migration", False)
     defaults = {
         "from": {"backupRef": {"name": LOCATION.name}},
         **({} if "newCluster" in spec else {"clusterRef": {"name": "a"}}),
     }
+    metadata = {"name": "back", "namespace": "ns", "uid": "u-back", "generation": 1, "resourceVersion": "1"}
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdRestore",
-        "metadata": {"name": "back", "namespace": "ns", "uid": "u-back", "generation": 1, "resourceVersion": "1"},
+        "metadata": {**metadata, "annotations": {MIGRATION_UID: "u-migration"}} if for_migration else metadata,
         "spec": {**defaults, **spec},
         "status": status or {},
     }

@@ -13,6 +13,9 @@ from etcd_operator.api.limits import LongText, ShortText, Truncated
 API_VERSION: Literal["externaletcd.io/v1alpha1"] = "externaletcd.io/v1alpha1"
 GROUP, VERSION = API_VERSION.split("/")
 
+#: Annotation on the objects that an EtcdMigration creates: its UID, the only proof of ownership.
+MIGRATION_UID = f"{GROUP}/migration-uid"
+
 
 #: JSON schema of a Kubernetes IntOrString.
 INT_OR_STRING: dict[str, Any] = {"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": True}

@@ -4,9 +4,9 @@ The target of a binding is the kube-apiserver that it configures. An agent is a 
 manifest on one kubeadm node. A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
 """
 
-from typing import Annotated, ClassVar, Literal
+from typing import Annotated, Any, ClassVar, Literal
 
-from pydantic import ConfigDict, Field, WithJsonSchema
+from pydantic import ConfigDict, Field, ValidationError, WithJsonSchema
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
@@ -14,6 +14,7 @@ from etcd_operator.api.base import (
     ATOMIC,
     BY_NAME,
     BY_TYPE,
+    GROUP,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
     ApiModel,
@@ -124,15 +125,14 @@ class BindingTarget(ApiModel):
 _HEX_ID = Field(min_length=1, max_length=16, pattern="^[0-9a-f]+$")
 
 
-class BindingMigration(ApiModel):
-    """Instructions from an EtcdMigration. The condition ReadyForCutover reports the result for each generation."""
+#: Annotation on a binding with a kubeadm target: a `BindingMigration` as JSON. An EtcdMigration sets and removes it.
+#: While it is set, the API servers change only at that migration's cutover.
+MIGRATION_INSTRUCTIONS = f"{GROUP}/migration-instructions"
+_MAX_INSTRUCTIONS_CHARS = 512
 
-    rules: ClassVar[tuple[Rule, ...]] = (
-        Rule(
-            "self.stage != 'Standby' || (has(self.fenceID) && has(self.sourceClusterID))",
-            "must have fenceID and sourceClusterID in stage Standby",
-        ),
-    )
+
+class BindingMigration(ApiModel):
+    """Instructions from an EtcdMigration. The condition ReadyForCutover reports the result."""
 
     name: Annotated[str, _NAME]
     """Name of the EtcdMigration, in the binding's namespace."""
@@ -145,17 +145,35 @@ class BindingMigration(ApiModel):
     the EtcdCluster is empty and accepts writes. They are kept if it may already be serving the copied data.
     """
     fence_id: Annotated[str | None, _HEX_ID, Field(alias="fenceID")] = None
-    """Member ID, in hexadecimal, of the CORRUPT alarm with which this cutover blocks writes (the fence).
-
-    Changing it replaces the agent pods.
-    """
+    """ID of this cutover's fence, in hexadecimal. Changing it replaces the agent pods."""
     source_cluster_id: Annotated[str | None, _HEX_ID, Field(alias="sourceClusterID")] = None
     """Cluster ID of the etcd that every API server must currently use, in hexadecimal."""
     probe: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
     """Change this number to check again that every agent pod is running, then wait until ReadyForCutover is True or
-    False for the new generation. Unless the number is 0, every agent must also see the alarm that blocks writes to the
-    source etcd.
+    False for the new instructions. Unless the number is 0, every agent must also see the source's fence.
     """
+
+    def to_annotation(self) -> str:
+        return self.model_dump_json(by_alias=True, exclude_none=True)
+
+
+#: Stands for an annotation that cannot be read. Its stage keeps the binding from changing any API server.
+UNREADABLE_MIGRATION = BindingMigration(name="(unreadable)", stage="Check")
+
+
+def _parse_instructions(annotation: str) -> BindingMigration:
+    try:
+        instructions = BindingMigration.model_validate_json(annotation[:_MAX_INSTRUCTIONS_CHARS])
+    except ValidationError:
+        return UNREADABLE_MIGRATION
+    is_complete = instructions.stage == "Check" or (instructions.fence_id and instructions.source_cluster_id)
+    return instructions if is_complete else UNREADABLE_MIGRATION
+
+
+def has_migration(raw: dict[str, Any]) -> bool:
+    """Return whether `ApiServerBinding.migration` is set, for a binding that is not parsed."""
+    target = raw.get("spec", {}).get("target", {})
+    return "kubeadm" in target and MIGRATION_INSTRUCTIONS in (raw["metadata"].get("annotations") or {})
 
 
 class ApiServerBindingSpec(ApiModel):
@@ -171,18 +189,6 @@ class ApiServerBindingSpec(ApiModel):
             "!has(self.target.manual) || self.deletionPolicy != 'Revert'",
             "must be Retain for a manual target: the operator cannot revert an API server that you configure yourself",
             field_path=".deletionPolicy",
-        ),
-        Rule(
-            "!has(self.migration) || has(self.target.kubeadm)",
-            "may be set only with spec.target.kubeadm",
-            field_path=".migration",
-        ),
-        Rule(
-            "!has(self.migration) || (!self.acceptDifferentData && !self.allowHostCluster"
-            " && self.deletionPolicy == 'Retain' && self.stackedEtcd == 'Keep')",
-            "cannot be combined with acceptDifferentData, allowHostCluster, deletionPolicy Revert or stackedEtcd"
-            " Retire: wait until the EtcdMigration has completed",
-            field_path=".migration",
         ),
         Rule(
             "self.stackedEtcd == 'Keep' || has(self.target.kubeadm)",
@@ -220,8 +226,6 @@ class ApiServerBindingSpec(ApiModel):
     """Customizations for the pod that edits the manifest on each node of a kubeadm target. The pod runs as root in the
     target cluster, so it inherits nothing from the EtcdCluster.
     """
-    migration: BindingMigration | None = None
-    """Set and removed by an EtcdMigration. While it is set, the API servers change only at that migration's cutover."""
     stacked_etcd: Literal["Keep", "Retire"] = "Keep"
     """What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops them once all API servers use
     the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd and keeps the data directory. Returning to Keep
@@ -280,10 +284,12 @@ class MigrationNodeStatus(ApiModel):
 
 
 class BindingMigrationStatus(ApiModel):
-    """The progress of spec.migration."""
+    """The progress of the EtcdMigration that controls the binding."""
 
+    observed_instructions: ShortText | None = None
+    """The value of the annotation externaletcd.io/migration-instructions that this status is based on."""
     switched: bool = False
-    """Whether every API server uses the EtcdCluster. spec.migration can then be removed."""
+    """Whether every API server uses the EtcdCluster. The migration then hands the binding over."""
     nodes: Annotated[tuple[MigrationNodeStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """The control plane nodes, as last observed."""
 
@@ -327,14 +333,14 @@ class ApiServerBindingStatus(ApiModel):
     the incident.
     """
     migration: BindingMigrationStatus | None = None
-    """Progress of spec.migration. Omitted without it."""
+    """Present while an EtcdMigration controls the binding. The API servers then change only at its cutover."""
     stacked_etcd: Literal["Retired"] | None = None
     """Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on every node."""
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if
     a problem blocks further updates. Degraded: a problem needs attention.
 
-    ReadyForCutover is present only with spec.migration. It is True if the checks passed (stage Check), or if every
+    ReadyForCutover is present only during a migration. It is True if the checks passed (stage Check), or if every
     agent pod is waiting or has switched its API server (stage Standby). It is False if a problem prevents the cutover,
     and Unknown until the result is known. Ignore it once the EtcdCluster accepts writes with the copied data.
     """
@@ -370,3 +376,9 @@ class ApiServerBinding(ApiModel):
     """Desired state of the binding."""
     status: ApiServerBindingStatus = Field(default_factory=ApiServerBindingStatus)
     """Observed state of the binding."""
+
+    @property
+    def migration(self) -> BindingMigration | None:
+        """The instructions of the EtcdMigration that controls this binding, or None if there is none."""
+        annotation = self.metadata.annotations.get(MIGRATION_INSTRUCTIONS)
+        return None if annotation is None or self.spec.target.kubeadm is None else _parse_instructions(annotation)

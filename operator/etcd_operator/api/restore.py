@@ -10,6 +10,7 @@ from etcd_operator.api.base import (
     API_VERSION,
     BY_TYPE,
     MESSAGE_COLUMN,
+    MIGRATION_UID,
     STATUS_COLUMN,
     ApiModel,
     Column,
@@ -104,7 +105,6 @@ class EtcdRestoreSpec(ApiModel):
             "rollback must be false if newCluster is set: a new cluster has no previous data. To undo the restore, "
             "delete the EtcdCluster",
         ),
-        Rule("!has(self.newCluster) || !self.forMigration", "forMigration requires clusterRef"),
     )
 
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE] | None = None
@@ -133,14 +133,7 @@ class EtcdRestoreSpec(ApiModel):
 
     If the members have not switched to the requested data by then, the request fails and changes no data. The time
     includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the
-    wait until the EtcdCluster is created. It does not apply with forMigration.
-    """
-    for_migration: Annotated[bool, _IMMUTABLE] = False
-    """Set by an EtcdMigration to restore an exact copy of its source etcd. Immutable.
-
-    The copy keeps the source's revisions, its history, and the alarm with which the migration blocks writes (the
-    fence). The EtcdCluster must have that alarm before the restore, and still rejects writes afterward. A rollback
-    returns to the previous data and disarms the alarm. A rollback is refused once writes to the copy have been enabled.
+    wait until the EtcdCluster is created. It does not apply to the restore of an EtcdMigration.
     """
 
 
@@ -283,3 +276,8 @@ class EtcdRestore(ApiModel):
             # A snapshot's other fields are left out, so that adding a digest does not repeat the restore.
             names.append(source.location.stored_name)
         return f"{self.metadata.name}-{hashlib.sha256('/'.join(names).encode()).hexdigest()[:8]}"
+
+    @property
+    def is_for_migration(self) -> bool:
+        """Whether an EtcdMigration created this restore, which then loads an exact copy of the migration's source."""
+        return MIGRATION_UID in self.metadata.annotations and self.spec.cluster_ref is not None

@@ -147,7 +147,7 @@ def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
     """
     for other in objects.list_for(kubectl, EtcdRestore, name):
         if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
-            advice = "It is part of a migration." if other.spec.for_migration else "Wait for it, or delete it first."
+            advice = "It is part of a migration." if other.is_for_migration else "Wait for it, or delete it first."
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
 
 
@@ -172,7 +172,7 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
         raise CommandError(f"Only the latest restore, {restore.metadata.name}, can be rolled back.")
     if restore.status.phase == "RolledBack":
         raise CommandError(f"The latest restore, {restore.metadata.name}, has already been rolled back.")
-    if restore.spec.for_migration:
+    if restore.is_for_migration:
         raise CommandError(
             f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
             "cluster empty. To cancel an unfinished migration, set its spec.cutover to false."

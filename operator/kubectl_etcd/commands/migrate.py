@@ -219,9 +219,9 @@ def retire_stacked_etcd(kubectl: Kubectl, name: str, options: ChangeOptions) -> 
             "Only a migration with --kubeadm-kubeconfig creates one. Otherwise, stop the old etcd yourself."
         )
     is_requested = binding.spec.stacked_etcd == "Retire"
-    if binding.spec.migration:
+    if binding.migration:
         raise CommandError(
-            f"EtcdMigration {binding.spec.migration.name} has not completed. Wait until it has, and try again."
+            f"EtcdMigration {binding.migration.name} has not completed. Wait until it has, and try again."
         )
     if not is_requested:
         if binding.status.phase != "Bound":

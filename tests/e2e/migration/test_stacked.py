@@ -20,6 +20,7 @@ from devtools.migration.stacked import STACKED_SERVERS, Guest, container_id, etc
 from e2e.framework.cluster import Etcd, fresh_namespace
 from e2e.framework.hosted import Binding
 from e2e.framework.operator_crashes import crash_operator_in_each_phase
+from etcd_operator.api.binding import has_migration
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.versions import PAUSE_IMAGE
 
@@ -210,7 +211,7 @@ def test_migration_survives_operator_crashes(
     assert guest.stacked_revision() == migration.status()["verification"]["revision"]
     binding = etcd.cluster.get("apiserverbindings", etcd.namespace, migration.name)
     assert binding is not None
-    assert "migration" not in binding["spec"]
+    assert not has_migration(binding)
     assert condition_of(binding, "Bound")["reason"] == "Bound"
 
     # A new pod shows that the controllers, the scheduler and the kubelets follow the new etcd.

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from etcd_operator.agent.apiserver.etcd_reader import open_etcd_reader
 from etcd_operator.agent.apiserver.standby import StandbySwitch
-from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding, BindingMigration
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.clients.kube.errors import TooLarge, Unavailable
 from etcd_operator.clients.kube.resources import PODS, SECRETS
@@ -198,10 +198,11 @@ async def test_fenced_api_server_serves_heartbeats_and_restarts(
                     return kube
 
                 monkeypatch.setattr(planes, "_connect", connect)
-                migration = {"name": "m", "stage": "Standby"}
+                migration = BindingMigration(name="m", stage="Standby", fence_id="1", source_cluster_id="2")
+                metadata = {"annotations": {MIGRATION_INSTRUCTIONS: migration.to_annotation()}}
                 target = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
-                spec = {"clusterRef": {"name": "a"}, "target": target, "migration": migration}
-                plane = await planes.observe(ApiServerBinding.model_validate({"spec": spec}))
+                spec = {"clusterRef": {"name": "a"}, "target": target}
+                plane = await planes.observe(ApiServerBinding.model_validate({"metadata": metadata, "spec": spec}))
                 assert isinstance(plane, ControlPlane), plane
                 assert [node.heartbeat for node in plane.nodes] == [heartbeat]
                 assert queries[0]["sinceSeconds"] == "3"

@@ -9,7 +9,6 @@ from integration.kubectl import Kubectl, assert_rejected
 Manifest = dict[str, Any]
 ONE_TARGET_MESSAGE = "exactly one of deployment, statefulSet, kubeadm or manual"
 KUBEADM = {"kubeconfigRef": {"name": "admin"}}
-MIGRATING = {"target": {"kubeadm": KUBEADM}, "migration": {"name": "m", "stage": "Check"}}
 
 
 def binding(name: str, /, **spec: Any) -> Manifest:
@@ -33,10 +32,6 @@ def binding(name: str, /, **spec: Any) -> Manifest:
         ({"endpoints": "All"}, "spec.endpoints", "supported values"),
         ({"target": {"manual": {}}, "deletionPolicy": "Revert"}, "spec.deletionPolicy", "must be Retain for a manual"),
         ({"target": {"manual": {}}, "stackedEtcd": "Retire"}, "spec.stackedEtcd", "only with spec.target.kubeadm"),
-        (MIGRATING | {"target": {"manual": {}}}, "spec.migration", "may be set only with spec.target.kubeadm"),
-        (MIGRATING | {"allowHostCluster": True}, "spec.migration", "cannot be combined with"),
-        (MIGRATING | {"stackedEtcd": "Retire"}, "spec.migration", "cannot be combined with"),
-        (MIGRATING | {"migration": {"name": "m", "stage": "Standby"}}, "spec.migration", "must have fenceID"),
     ],
 )
 def test_invalid_spec_is_rejected(kubectl: Kubectl, spec: Manifest, field: str, message: str) -> None:

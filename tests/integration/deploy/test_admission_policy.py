@@ -11,7 +11,8 @@ import pytest
 
 from devtools.helm import Helm
 from devtools.project import OPERATOR
-from etcd_operator.api.base import API_VERSION, GROUP
+from etcd_operator.api.base import API_VERSION, GROUP, MIGRATION_UID
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
@@ -186,6 +187,8 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "may not patch", [resource("ApiServerBinding", target={key: THEIRS}) for key in ("deployment", "statefulSet")]
     yield "key files", with_cluster_spec(options={"extra": {"auth-token": "jwt,priv-key=/tls/peer/tls.key"}})
     yield RESTORE, [resource("EtcdCluster", {RESTORE: "{}"})]
+    yield MIGRATION_UID, [resource("EtcdRestore", {MIGRATION_UID: "u"})]
+    yield MIGRATION_INSTRUCTIONS, [resource("ApiServerBinding", {MIGRATION_INSTRUCTIONS: "{}"})]
     yield INHERITED_SETTINGS, [resource(kind, {INHERITED_SETTINGS: "{}"}) for kind in ("EtcdBackup", "EtcdMigration")]
 
 
@@ -416,6 +419,21 @@ async def test_only_changes_are_checked_and_deletion_is_not_blocked(
     await tenant.delete(*location)
     await tenant.patch(*location, {"metadata": {"finalizers": None}}, kind="merge")
     assert await kube.get(*location) is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "key"), [("EtcdRestore", MIGRATION_UID), ("ApiServerBinding", MIGRATION_INSTRUCTIONS)]
+)
+async def test_annotation_of_a_migration_cannot_be_removed(
+    tenancy: Tenancy, tenant: Kube, kube: Kube, kind: str, key: str
+) -> None:
+    manifest = resource(kind, {key: "x"})
+    await kube.create(merged(manifest, {"metadata": tenancy.metadata(manifest)}))
+    location = (OWN_KINDS[kind], tenancy.namespace, "b")
+    with pytest.raises(Forbidden, match=key):
+        await tenant.patch(*location, {"metadata": {"annotations": None}}, kind="merge")
+    await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}}, kind="merge")
+    await tenant.delete(*location)
 
 
 @pytest.mark.parametrize(

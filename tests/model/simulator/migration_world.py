@@ -1,10 +1,12 @@
 """Runs the real migration, restore and cluster controllers together, and checks the invariants of a migration."""
 
+import json
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from etcd_operator.api.base import API_VERSION
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration, EtcdMigrationStatus
 from etcd_operator.clients.kube.resources import ETCDMIGRATIONS
@@ -135,7 +137,8 @@ class MigrationWorld(World):
         binding = self.store.get("ApiServerBinding", "m")
         if binding is None:
             return
-        generation, instructions = binding["metadata"]["generation"], binding["spec"].get("migration")
+        generation = binding["metadata"]["generation"]
+        instructions = binding["metadata"]["annotations"].get(MIGRATION_INSTRUCTIONS)
         status: Manifest = {"observedGeneration": generation, "phase": "Bound", "clusterUID": "guest"}
         if instructions:
             verdict = {
@@ -146,9 +149,10 @@ class MigrationWorld(World):
                 "lastTransitionTime": timestamp(self.now.replace(minute=0, second=0)),
                 "observedGeneration": generation,
             }
-            is_instructed = int(instructions.get("fenceID", "0"), 16) in self.source.fences
+            is_instructed = int(json.loads(instructions).get("fenceID", "0"), 16) in self.source.fences
             switched = is_instructed and bool(self.open_copies()) and not self.is_guest_node_down
-            status |= {"phase": "Pending", "conditions": [verdict], "migration": {"switched": switched}}
+            migration = {"observedInstructions": instructions, "switched": switched}
+            status |= {"phase": "Pending", "conditions": [verdict], "migration": migration}
         self.store.apply({**binding, "status": status}, status=True)
 
     # --- The client and the invariants

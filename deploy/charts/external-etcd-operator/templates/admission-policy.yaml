@@ -293,6 +293,14 @@ spec:
   - expression: size(variables.requests) == 0
     messageExpression: "'Only the operator may set the annotation ' + variables.requests[0] + '. Remove it.'"
     reason: Forbidden
+  # An EtcdMigration controls its restore and its binding through these annotations, so a removal is checked too.
+  {{- range $kind, $key := dict "EtcdRestore" "migration-uid" "ApiServerBinding" "migration-instructions" }}
+  - expression: >-
+      variables.kind != '{{ $kind }}' || dyn(object).metadata.?annotations[?'externaletcd.io/{{ $key }}']
+      == (oldObject == null ? optional.none() : dyn(oldObject).metadata.?annotations[?'externaletcd.io/{{ $key }}'])
+    message: Only the operator may set or remove the annotation externaletcd.io/{{ $key }}. Use an EtcdMigration.
+    reason: Forbidden
+  {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -34,7 +34,11 @@ class RestoreRequest(ApiModel):
     rollback: bool = False
     """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
     for_migration: bool = False
-    """Restore an exact copy for a migration; see `EtcdRestoreSpec.for_migration`. Not needed for a rollback."""
+    """Restore an exact copy for a migration. Not needed for a rollback.
+
+    The copy keeps the source's revisions, history and fence. The EtcdCluster must have that fence before the restore.
+    A rollback returns to the previous data and lifts the fence. It is refused once the copy has accepted writes.
+    """
     expires_at: Time | None = None
     """Time on the API server's clock from which the members no longer switch to the requested data."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None

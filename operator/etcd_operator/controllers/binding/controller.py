@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import structlog
 
-from etcd_operator.api.binding import ApiServerBindingStatus
+from etcd_operator.api.binding import ApiServerBindingStatus, has_migration
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError, NotFound, Unavailable
 from etcd_operator.clients.kube.metadata import ensure_finalizer
@@ -124,7 +124,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     async def sync_cached(self, memory: BindingMemory, raw: Manifest) -> Result | None:
         """Finish without further reads if the binding is steady or blocked, and its status already says so."""
-        if memory.needs_live_read or "migration" in KubeObject(raw).spec:
+        if memory.needs_live_read or has_migration(raw):
             return None
         observed = await self._observe(memory, raw, refresh=False)
         if served_data.record_to_write(observed) or _must_mark_tenant(memory, observed):
@@ -153,7 +153,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
                 memory.is_tenant_marked = True
         except (Forbidden, Invalid) as error:
             rejection = _rejected(error)
-        if observed.binding.spec.migration is not None:
+        if observed.binding.migration is not None:
             return await self._sync_migration(memory, observed, desired)
         outcome: Outcome = rules.find_problem(observed, desired) or rejection
         memory.needs_live_read = outcome is None
@@ -188,7 +188,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         """
         binding = KubeObject(raw)
         types = ("Ready",) if binding.condition("Bound").status == "False" else self.live_conditions
-        return (*types, "ReadyForCutover") if "migration" in binding.spec else types
+        return (*types, "ReadyForCutover") if has_migration(raw) else types
 
     async def _sync_migration(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None
@@ -396,10 +396,10 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         observed = await self._observer.observe(raw, self._clock.now())
         if BINDING_FINALIZER not in observed.binding.metadata.finalizers:
             return Result()
-        if observed.binding.spec.migration is not None and not await self._withdraw_agents(observed):
+        if observed.binding.migration is not None and not await self._withdraw_agents(observed):
             return Result(requeue_after=ROLLOUT_POLL_SECONDS)
         try:
-            if observed.binding.spec.deletion_policy == "Revert":
+            if observed.binding.spec.deletion_policy == "Revert" and observed.binding.migration is None:
                 if observed.binding.spec.target.kubeadm and not await self._revert_nodes(memory, observed):
                     return Result(requeue_after=ROLLOUT_POLL_SECONDS)
                 patch = client_config.workload_revert_patch(observed)

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcd_operator.api.binding import (
+    MIGRATION_INSTRUCTIONS,
     ApiServerBindingStatus,
     BindingMigrationStatus,
     BindingPhase,
@@ -148,7 +149,7 @@ def build_status(
 def build_migration_status(
     observed: Observation, desired: EtcdClientConfig | None, plan: MigrationPlan
 ) -> ApiServerBindingStatus:
-    """Build the status of a binding that has `spec.migration`.
+    """Build the status of a binding that a migration controls.
 
     `status.arguments` is set only in stage Standby, in which node agents wait to switch the API servers. Publishing the
     arguments reserves the key prefix, and keeps a CA rotation of the EtcdCluster from finishing.
@@ -171,6 +172,7 @@ def build_migration_status(
         published = desired.arguments if desired and not (plan.problem or plan.is_unresponsive) else ()
         published = published or observed.binding.status.arguments
     migration = BindingMigrationStatus(
+        observed_instructions=observed.binding.metadata.annotations[MIGRATION_INSTRUCTIONS],
         switched=set(plan.nodes.values()) == {"Switched"},
         nodes=tuple(MigrationNodeStatus(name=name, state=state) for name, state in plan.nodes.items()),
     )
@@ -180,9 +182,9 @@ def build_migration_status(
 def _ready_for_cutover(observed: Observation, plan: MigrationPlan) -> ConditionState:
     if cause := plan.problem or plan.waiting_for:
         return ConditionState("ReadyForCutover", "False" if plan.problem else "Unknown", cause.reason, cause.message)
-    assert observed.binding.spec.migration is not None
+    assert observed.binding.migration is not None
     state = "Every node has an agent" if observed.is_standby else "The control plane passed the checks"
-    message = f"{state}. The API servers switch at the cutover of EtcdMigration {observed.binding.spec.migration.name}."
+    message = f"{state}. The API servers switch at the cutover of EtcdMigration {observed.binding.migration.name}."
     return ConditionState("ReadyForCutover", "True", Reason.WAITING_FOR_CUTOVER, message)
 
 

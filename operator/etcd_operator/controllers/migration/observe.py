@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import structlog
 from pydantic import ValidationError
 
-from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.binding import ApiServerBinding, has_migration
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
@@ -210,7 +210,7 @@ class Observer:
         namespaces = binding_namespaces(cluster, self._context.settings.watch_namespaces)
         bindings = await self._context.cache.list_bindings(namespaces, (namespace, name), refresh=True)
         # The binding of a migration configures no API server before that migration's cutover.
-        configured = (item for item in map(KubeObject, bindings.items) if not item.spec.get("migration"))
+        configured = (KubeObject(raw) for raw in bindings.items if not has_migration(raw))
         users += [f"ApiServerBinding {item.namespace}/{item.name}" for item in configured]
         users += [f"unreadable ApiServerBindings in {item}" for item in bindings.oversized | bindings.forbidden]
         return tuple(sorted(users))
@@ -313,8 +313,8 @@ class Observer:
 def _is_usable(migration: EtcdMigration, raw: Manifest) -> bool:
     """Whether the migration may change an object.
 
-    A binding without `spec.migration` serves running API servers. The migration may use such a binding only in the
+    A binding without instructions serves running API servers. The migration may use such a binding only in the
     phases Switching and Completed.
     """
-    is_handed_over = raw["kind"] == APISERVERBINDINGS.kind and not KubeObject(raw).spec.get("migration")
+    is_handed_over = raw["kind"] == APISERVERBINDINGS.kind and not has_migration(raw)
     return belongs_to(migration, raw) and (not is_handed_over or migration.status.phase in COMMITTED_PHASES)

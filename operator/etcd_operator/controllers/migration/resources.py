@@ -9,8 +9,8 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from etcd_operator.api.base import API_VERSION, LocalObjectReference
-from etcd_operator.api.binding import BindingMigration, KubeadmTarget
+from etcd_operator.api.base import API_VERSION, MIGRATION_UID, LocalObjectReference
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, BindingMigration, KubeadmTarget
 from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -28,7 +28,6 @@ from etcd_operator.core.kube.names import (
     HELPER_FOR,
     MANAGED_BY_LABEL,
     MANAGER,
-    MIGRATION_UID,
     Manifest,
     Names,
     selector_labels,
@@ -110,7 +109,6 @@ def restore_spec(migration: EtcdMigration, attempt: Attempt) -> EtcdRestoreSpec:
         cluster_ref=LocalObjectReference(name=migration.spec.cluster_ref.name),
         from_=RestoreFrom(location=BackupLocation(store=_store(name), name=name)),
         safety_snapshot=False,
-        for_migration=True,
     )
 
 
@@ -224,11 +222,11 @@ class Builder:
             "endpoints": kubeadm.endpoints,
             "prefix": kubeadm.prefix,
             "target": {"kubeadm": target},
-            "migration": as_json(instructions),
         }
         if kubeadm.agent:
             spec["agent"] = as_json(kubeadm.agent)
         binding = self._manifest(API_VERSION, "ApiServerBinding", self.migration.metadata.name, spec)
+        binding["metadata"]["annotations"][MIGRATION_INSTRUCTIONS] = instructions.to_annotation()
         binding["metadata"].pop("ownerReferences", None)
         return binding
 

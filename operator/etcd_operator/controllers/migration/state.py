@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from etcd_operator.api.base import Condition, ObjectMeta
-from etcd_operator.api.binding import ApiServerBinding
+from etcd_operator.api.base import MIGRATION_UID, Condition, ObjectMeta
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreProgress
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import Attempt, EtcdMigration, EtcdMigrationStatus, SourceStatus
@@ -23,7 +23,7 @@ from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.names import MIGRATION_UID, Manifest
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.migration.protocol import CheckReason
@@ -148,8 +148,11 @@ class Observation:
 
     @property
     def binding_readiness(self) -> Condition | None:
-        """The binding's ReadyForCutover condition if it is True or False for the current spec, otherwise None."""
-        if self.binding is None:
+        """The binding's ReadyForCutover condition if it is True or False for the current instructions, else None."""
+        if self.binding is None or self.binding.status.migration is None:
+            return None
+        instructions = self.binding.metadata.annotations.get(MIGRATION_INSTRUCTIONS)
+        if self.binding.status.migration.observed_instructions != instructions:
             return None
         readiness = find_condition(self.binding.status.conditions, "ReadyForCutover")
         is_current = readiness is not None and readiness.observed_generation == self.binding.metadata.generation

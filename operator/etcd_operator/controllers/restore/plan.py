@@ -309,7 +309,7 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
 def _submit_request(observed: Observation) -> RestoreStep | None:
     assert isinstance(observed.source, RestoreSource)
     request = request_for(observed.source, request=observed.id, decryption=observed.restore.spec.decryption)
-    if observed.restore.spec.for_migration:
+    if observed.restore.is_for_migration:
         return SubmitRequest(request.model_copy(update={"for_migration": True}))
     limits = {"expires_at": observed.expires_at, "cluster_id": observed.requested_cluster_id}
     return SubmitRequest(request.model_copy(update=limits))

@@ -100,7 +100,7 @@ class Observation:
     def awaits_submission(self) -> bool:
         """Whether the user asks for a restore that the EtcdCluster has not received. A migration decides by itself."""
         spec = self.restore.spec
-        if spec.rollback or spec.for_migration or self.restore.status.completed_at:
+        if spec.rollback or self.restore.is_for_migration or self.restore.status.completed_at:
             return False
         if spec.new_cluster:
             return not self.has_created_cluster
@@ -117,7 +117,7 @@ class Observation:
     def expires_at(self) -> datetime | None:
         """When the restore or rollback in the spec expires, on the API server's clock. None for a migration."""
         spec, metadata = self.restore.spec, self.restore.metadata
-        if spec.for_migration:
+        if self.restore.is_for_migration:
             return None
         timeout = timedelta(seconds=spec.timeout.total_seconds())
         if not spec.rollback:
@@ -136,7 +136,7 @@ class Observation:
     def is_failure_unrecorded(self) -> bool:
         """Whether the restore failed before its submission, and the EtcdCluster's history does not show that yet."""
         spec = self.restore.spec
-        if self.restore.status.phase != "Failed" or spec.new_cluster or spec.for_migration or spec.rollback:
+        if self.restore.status.phase != "Failed" or spec.new_cluster or self.restore.is_for_migration or spec.rollback:
             return False
         if self.cluster is None or not self.cluster.status.bootstrap or is_marked_finished(self.restore):
             return False

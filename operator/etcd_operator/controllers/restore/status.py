@@ -142,9 +142,9 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
             message += f" The restore is blocked: {sentences(progress.error)}"
         message += " The restore continues when the cause is fixed."
     elif progress.phase == "Failed" and spec.from_.location and not progress.cluster_id:
-        if not spec.for_migration and progress.reason != RESTORE_ABANDONED:
+        if not observed.restore.is_for_migration and progress.reason != RESTORE_ABANDONED:
             message += " To try again, create an EtcdRestore with a different name."
-    elif progress.phase == "Completed" and spec.cluster_ref and not spec.for_migration:
+    elif progress.phase == "Completed" and spec.cluster_ref and not observed.restore.is_for_migration:
         message += " To return to the previous data, set spec.rollback to true."
         if snapshot:
             message += f" EtcdBackup {snapshot} also contains the previous data."

@@ -7,6 +7,8 @@ import re
 from difflib import get_close_matches
 from itertools import islice
 
+from etcd_operator.api.base import MIGRATION_UID
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import KubeObject
 
@@ -37,7 +39,8 @@ _INTERNAL_ANNOTATIONS = {
     n.REPLACES_ANNOTATION,
     n.INHERITED_SETTINGS,
     n.HELPER_FOR,
-    n.MIGRATION_UID,
+    MIGRATION_UID,
+    MIGRATION_INSTRUCTIONS,
 }
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from etcd_operator.api.binding import has_migration
 from etcd_operator.clients.kube.errors import Forbidden
 from model.scenarios.builders_access import bind
 from model.scenarios.builders_migration import checked_migration, migration_in
@@ -34,7 +35,7 @@ def test_deleting_a_completed_migration_keeps_the_fence_the_data_and_the_binding
     world.delete("EtcdMigration", "m")
     world.run_until(lambda: not world.store.all("EtcdRestore"))
     (binding,) = world.store.all("ApiServerBinding")
-    assert "migration" not in binding["spec"]
+    assert not has_migration(binding)
     assert world.source.fences
     assert world.write()
 

@@ -2,13 +2,15 @@
 
 import asyncio
 import itertools
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS
 from etcd_operator.clients.kube.errors import Forbidden, Unavailable
 from etcd_operator.controllers.binding.controller import RESPONSE_GRACE_SECONDS, ApiServerBindingController
 from etcd_operator.controllers.binding.observe import control_plane
@@ -127,8 +129,9 @@ class Migration:
 
         asyncio.run(loop())
 
-    def bind(self, reconciles: int = 6, **spec: Any) -> None:
+    def bind(self, reconciles: int = 6, *, migration: Mapping[str, object] | None = None, **spec: Any) -> None:
         self.scenario.bind(**spec)
+        self.binding.metadata["annotations"] = {MIGRATION_INSTRUCTIONS: json.dumps(migration)} if migration else {}
         self.run(reconciles)
 
     @property
@@ -193,6 +196,24 @@ def standby(migration: Migration) -> Migration:
     migration.bind(migration=STANDBY)
     assert (migration.verdict, migration.states) == (READY, ["Waiting"] * 3)
     return migration
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"migration": {"name": "m", "stage": "Standby"}},
+        {"migration": {"stage": "Unknown"}},
+        {"migration": STANDBY, "acceptDifferentData": True},
+        {"migration": STANDBY, "allowHostCluster": True},
+        {"migration": STANDBY, "deletionPolicy": "Revert"},
+        {"migration": STANDBY, "stackedEtcd": "Retire"},
+    ],
+)
+def test_invalid_instructions_or_settings_change_nothing(migration: Migration, settings: dict[str, Any]) -> None:
+    before = repr(migration.tenant.objects)
+    migration.bind(**settings)
+    assert migration.verdict == ("False", "InvalidSpec")
+    assert repr(migration.tenant.objects) == before
 
 
 def test_check_changes_nothing_and_claims_nothing(migration: Migration) -> None:

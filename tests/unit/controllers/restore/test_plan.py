@@ -55,7 +55,7 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
 
 @pytest.mark.parametrize("for_migration", [False, True])
 def test_request_says_whether_the_restore_is_for_a_migration(for_migration: bool) -> None:
-    step = plan_next_step(restore_observation(cluster(), safetySnapshot=False, forMigration=for_migration))
+    step = plan_next_step(restore_observation(cluster(), safetySnapshot=False, for_migration=for_migration))
     assert isinstance(step, SubmitRequest)
     assert step.request.for_migration == for_migration
     assert (step.request.expires_at is None) == for_migration
@@ -270,7 +270,7 @@ def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
             "Completed",
             "Cluster progress. To return to the previous data, set spec.rollback to true.",
         ),
-        (restore_observation(cluster(state="Completed"), forMigration=True), "Completed", "Cluster progress."),
+        (restore_observation(cluster(state="Completed"), for_migration=True), "Completed", "Cluster progress."),
         (restore_observation(cluster(state="Failed")), "Failed", "Cluster progress."),
         (
             restore_observation(cluster(), snapshot=SafetySnapshot(name="s", phase="Running", message="41%")),

@@ -129,7 +129,7 @@ class ControlPlanes:
         try:
             async with asyncio.timeout(READ_TIMEOUT_SECONDS):
                 plane = await self._read(kube, target)
-                migration = binding.spec.migration
+                migration = binding.migration
                 if migration is None or migration.stage != "Standby":
                     return plane
                 nodes = await asyncio.gather(*(_with_heartbeat(kube, node) for node in plane.nodes))

@@ -85,7 +85,7 @@ class Observer:
         base = Observation(binding=binding, raw=raw, at=now, workload=workload, pods=pods)
         if binding.spec.target.kubeadm:
             base = await self._with_control_plane(base)
-        if binding.metadata.deletion_timestamp and binding.spec.migration is None:
+        if binding.metadata.deletion_timestamp and binding.migration is None:
             return base  # Finalization needs nothing else.
         cluster = await self._read_allowed_cluster(reader, base.binding_summary)
         if cluster is None:

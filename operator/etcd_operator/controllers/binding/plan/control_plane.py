@@ -112,7 +112,7 @@ def check_nodes_exist(observed: Observation, desired: EtcdClientConfig | None) -
     labels = ",".join(f"{key}={value}" if value else key for key, value in sorted(target.node_selector.items()))
     if not observed.nodes:
         remedy = "Recreate the binding with a different nodeSelector."
-        if observed.binding.spec.migration:
+        if observed.binding.migration:
             remedy = "Correct spec.kubeadm.nodeSelector of the EtcdMigration."
         return Problem(
             reason=Reason.CONTROL_PLANE_NOT_FOUND,

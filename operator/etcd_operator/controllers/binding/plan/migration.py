@@ -1,4 +1,4 @@
-"""Plans a binding that an EtcdMigration controls through `spec.migration`, and its condition ReadyForCutover.
+"""Plans a binding that an EtcdMigration controls, and its condition ReadyForCutover.
 
 The migration copies a kubeadm cluster's etcd (the source) into the EtcdCluster. During this cutover, both have a fence,
 which is an etcd alarm that blocks writes (`core.etcd.fence`). The EtcdCluster has "opened" once it has the data and its
@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
-from etcd_operator.api.binding import BindingMigration, MigrationNodeState
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, UNREADABLE_MIGRATION, BindingMigration, MigrationNodeState
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan import kubeadm, rules
 from etcd_operator.controllers.binding.plan.control_plane import api_server_containers, check_cluster_uid
@@ -46,7 +46,7 @@ _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MigrationPlan:
-    """What to do for `spec.migration`, and what to report.
+    """What to do for the migration's instructions, and what to report.
 
     Attributes:
         problem: Makes ReadyForCutover False.
@@ -75,9 +75,9 @@ class _NodePlan:
 
 def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, is_overdue: bool) -> MigrationPlan:
     """Plan one reconcile. `is_overdue` means that a response has been missing for too long, which is a problem."""
-    migration = observed.binding.spec.migration
+    migration = observed.binding.migration
     assert migration is not None
-    problem = rules.find_problem(observed, desired) or _find_problem(observed, migration)
+    problem = _check_settings(observed) or rules.find_problem(observed, desired) or _find_problem(observed, migration)
     if migration.stage == "Check":
         plan = _report_problem(problem) if problem else MigrationPlan()
         nodes: dict[str, MigrationNodeState] = {node.name: "Pending" for node in observed.nodes}
@@ -165,6 +165,22 @@ def _report_problem(problem: Problem) -> MigrationPlan:
 def _previous_states(observed: Observation) -> dict[str, MigrationNodeState]:
     status = observed.binding.status.migration
     return {node.name: node.state for node in status.nodes} if status else {}
+
+
+def _check_settings(observed: Observation) -> Problem | None:
+    """Refuse unreadable instructions, and the fields that would change the cutover or undo it."""
+    spec = observed.binding.spec
+    if observed.binding.migration == UNREADABLE_MIGRATION:
+        message = f"Cannot read the annotation {MIGRATION_INSTRUCTIONS}. Only an EtcdMigration may set it."
+        return Problem(reason=Reason.INVALID_SPEC, message=message)
+    skips_checks = spec.accept_different_data or spec.allow_host_cluster
+    if skips_checks or spec.deletion_policy == "Revert" or spec.stacked_etcd == "Retire":
+        return Problem(
+            reason=Reason.INVALID_SPEC,
+            message="Unset acceptDifferentData, allowHostCluster, deletionPolicy and stackedEtcd in the spec until the"
+            " EtcdMigration has completed.",
+        )
+    return None
 
 
 def _find_problem(observed: Observation, migration: BindingMigration) -> Problem | None:
@@ -287,7 +303,7 @@ def _plan_node_before_opening(
 
 def _is_confirming(observed: Observation) -> bool:
     """Return whether the migration waits for the agents to confirm that they see the source's fence."""
-    migration = observed.binding.spec.migration
+    migration = observed.binding.migration
     return migration is not None and migration.probe != 0 and not has_opened(observed)
 
 

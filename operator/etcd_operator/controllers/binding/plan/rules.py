@@ -125,7 +125,7 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
             remedy = "Recreate this binding with a spec.prefix that does not overlap."
             if other.namespace == binding.namespace:
                 remedy += " Otherwise, it takes over the data under that prefix when the other binding is deleted."
-            if observed.binding.spec.migration:
+            if observed.binding.migration:
                 remedy = "Migrate to an EtcdCluster that nothing else uses."
             return Problem(
                 reason=Reason.PREFIX_CONFLICT,
@@ -268,7 +268,7 @@ def _check_target_exists(observed: Observation, desired: EtcdClientConfig | None
 def _check_host_cluster(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if observed.binding.spec.allow_host_cluster:
         return None
-    is_migration = observed.binding.spec.migration is not None
+    is_migration = observed.binding.migration is not None
     if unreadable_resource := _unreadable_host_resource(observed):
         remedy = "" if is_migration else " To skip the check, set spec.allowHostCluster to true."
         return Problem(

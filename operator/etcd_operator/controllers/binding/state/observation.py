@@ -223,7 +223,7 @@ class Observation:
     @property
     def is_standby(self) -> bool:
         """Whether a migration has asked for an agent on every node that waits to switch the API server."""
-        migration = self.binding.spec.migration
+        migration = self.binding.migration
         return migration is not None and migration.stage == "Standby"
 
     @property

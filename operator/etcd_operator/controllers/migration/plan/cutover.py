@@ -71,7 +71,7 @@ def _find_control_plane_problem(observed: Observation) -> Problem | None:
         return None
     binding, readiness = observed.binding, observed.binding_readiness
     instructions = standby_instructions(observed, observed.source.cluster_id)
-    if binding is None or binding.metadata.deletion_timestamp or binding.spec.migration != instructions:
+    if binding is None or binding.metadata.deletion_timestamp or binding.migration != instructions:
         message = f"ApiServerBinding {observed.migration.metadata.name} was deleted or changed."
         return Problem(reason=MigrationReason.CONTROL_PLANE_NOT_READY, message=message)
     if readiness and readiness.status == "False":

@@ -1,14 +1,13 @@
 """Steps that several phases of a migration share: managing the helper pods and the ApiServerBinding.
 
-A migration of a kubeadm cluster creates a binding and controls it through the binding's `spec.migration`, here called
-the instructions. The binding runs an agent on each control plane node, which points the API server to the target
-EtcdCluster after the data was copied. `controllers.migration` defines the other terms.
+A migration of a kubeadm cluster creates a binding and controls it through an annotation, the instructions. The binding
+runs an agent on each control plane node, which points the API server to the target after the data was copied.
 """
 
 from collections.abc import Iterable
 from dataclasses import replace
 
-from etcd_operator.api.binding import ApiServerBindingSpec, BindingMigration
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding, ApiServerBindingSpec, BindingMigration
 from etcd_operator.controllers.migration.plan.steps import (
     ApplyPolicy,
     Create,
@@ -22,7 +21,6 @@ from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import describe_start_problem, has_finished, helper_status
 from etcd_operator.core.kube.compare import digest, with_hash
-from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import DIGEST
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, MigrationTask
@@ -99,7 +97,7 @@ def standby_instructions(observed: Observation, source_cluster_id: str) -> Bindi
 
     `probe` keeps its current value, because a change would ask every agent to confirm again that it is ready.
     """
-    current = observed.binding.spec.migration if observed.binding else None
+    current = observed.binding.migration if observed.binding else None
     return BindingMigration(
         name=observed.migration.metadata.name,
         stage="Standby",
@@ -117,24 +115,29 @@ def instruct_binding(observed: Observation, instructions: BindingMigration) -> t
     binding = observed.binding
     if binding is None:
         return (Create(observed.builder.binding(instructions)),)
-    if binding.spec.migration == instructions or binding.metadata.deletion_timestamp:
+    if binding.migration == instructions or binding.metadata.deletion_timestamp:
         return ()
-    changes = {"fenceID": None, "sourceClusterID": None, **as_json(instructions)}
-    return (Patch(binding.kind, binding.metadata, {"spec": {"migration": changes}}),)
+    return (patch_instructions(binding, instructions),)
+
+
+def patch_instructions(binding: ApiServerBinding, instructions: BindingMigration | None) -> Patch:
+    """Return the step that sets the binding's instructions, or removes them."""
+    annotations = {MIGRATION_INSTRUCTIONS: instructions.to_annotation() if instructions else None}
+    return Patch(binding.kind, binding.metadata, {"metadata": {"annotations": annotations}})
 
 
 def is_binding_outdated(observed: Observation) -> bool:
     """Whether `spec.kubeadm` has changed since the binding was created. Most of a binding's fields are immutable."""
     binding = observed.binding
-    if binding is None or binding.spec.migration is None:
+    if binding is None or binding.migration is None:
         return False
     if observed.migration.spec.kubeadm is None:
         return True
-    desired = observed.builder.binding(binding.spec.migration)
+    desired = observed.builder.binding(binding.migration)
     return ApiServerBindingSpec.model_validate(desired["spec"]) != binding.spec
 
 
 def delete_binding(observed: Observation) -> tuple[Step, ...]:
-    """Delete the binding, unless its `spec.migration` was removed. Running API servers then depend on it."""
+    """Delete the binding, unless its instructions were removed. Running API servers then depend on it."""
     binding = observed.binding
-    return delete_resource(binding.kind, binding.metadata) if binding and binding.spec.migration else ()
+    return delete_resource(binding.kind, binding.metadata) if binding and binding.migration else ()

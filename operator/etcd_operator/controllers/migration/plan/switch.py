@@ -8,9 +8,14 @@ writes that the source lacks. `controllers.migration` defines the other terms.
 from datetime import timedelta
 
 from etcd_operator.controllers.migration.plan.cutover import describe_restore_failure
-from etcd_operator.controllers.migration.plan.helpers import delete_pods, instruct_binding, standby_instructions
+from etcd_operator.controllers.migration.plan.helpers import (
+    delete_pods,
+    instruct_binding,
+    patch_instructions,
+    standby_instructions,
+)
 from etcd_operator.controllers.migration.plan.record import delete_record, withdraw_lift_command
-from etcd_operator.controllers.migration.plan.steps import OpenTarget, Patch, Plan, Step, abort, enter
+from etcd_operator.controllers.migration.plan.steps import OpenTarget, Plan, Step, abort, enter
 from etcd_operator.controllers.migration.plan.verify import compare, lease_pods
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.status import has_finished
@@ -72,7 +77,7 @@ def _blocked(*messages: str) -> Plan:
 
 
 def _hand_over_binding(observed: Observation) -> Plan | None:
-    """Remove `spec.migration` from the binding after its API servers have switched to the target.
+    """Remove the instructions from the binding after its API servers have switched to the target.
 
     The binding then manages them like any other binding. Returns None once it is Bound, or if none is needed.
     """
@@ -86,9 +91,9 @@ def _hand_over_binding(observed: Observation) -> Plan | None:
         return Plan(steps=instruct_binding(observed, standby_instructions(observed, observed.source.cluster_id)))
     status = binding.status
     is_current = status.observed_generation == binding.metadata.generation
-    if binding.spec.migration and status.migration and status.migration.switched:
-        return Plan(steps=(Patch(binding.kind, binding.metadata, {"spec": {"migration": None}}),))
-    if binding.spec.migration is None and is_current and status.phase == "Bound":
+    if binding.migration and status.migration and status.migration.switched:
+        return Plan(steps=(patch_instructions(binding, None),))
+    if binding.migration is None and is_current and status.phase == "Bound":
         return None
     degraded = find_condition(status.conditions, "Degraded")
     if degraded and degraded.status == "True":

@@ -263,10 +263,7 @@ def _migration_problem(state: ClusterState) -> str | None:
     """
     members, restored = state.membership, state.desired.restored
     if members.confirmed and not migration_fences(state):
-        return (
-            "A restore with forMigration requires a fenced cluster. Use an EtcdMigration, or restore without "
-            "forMigration."
-        )
+        return "The restore of a migration requires a fenced cluster. Repeat the migration's cutover."
     if restored and set(restored.migration_fences).intersection(migration_fences(state)):
         # Rolling back the second copy would lift the fence of the first.
         return f"The cluster still holds the fenced copy from restore {restored.id}. Roll that restore back first."

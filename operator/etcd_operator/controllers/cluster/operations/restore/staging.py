@@ -365,7 +365,7 @@ def _create_staging_pods(
 def _incompatibility_reason(state: ClusterState, request: RestoreRequest, volumes: list[StagingVolume]) -> str | None:
     """Return why the downloaded backup does not match the cluster or the request, or `None` if no mismatch is known."""
     if request.for_migration and not request.rollback and any(volume.done and not volume.fences for volume in volumes):
-        return "The backup was not taken behind a fence, so its copy would accept writes. Restore without forMigration."
+        return "The backup was not taken behind a fence, so its copy would accept writes. Repeat the cutover."
     for backup in filter(None, (volume.backup for volume in volumes)):
         if mismatch := version_problem(backup.version, state.desired.spec.version):
             return mismatch.message
