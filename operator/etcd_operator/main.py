@@ -34,7 +34,7 @@ from etcd_operator.runtime.clock import SYSTEM_CLOCK
 from etcd_operator.runtime.controller import Context, Controller
 from etcd_operator.runtime.dispatcher import Dispatcher
 from etcd_operator.runtime.health import HealthServer
-from etcd_operator.runtime.leader import REQUEST_TIMEOUT_FRACTION, LeaderElector, LeadershipLostError
+from etcd_operator.runtime.leader import REQUEST_TIMEOUT_FRACTION, LeaderElector, LeaseLostError
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
@@ -117,8 +117,8 @@ async def serve(settings: Settings, controller_factory: ControllerFactory) -> in
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     try:
         await Operator(settings, controller_factory).run(stop)
-    except (LeadershipLostError, ApiServerUnreachableError) as error:
-        lost = isinstance(error, LeadershipLostError)
+    except (LeaseLostError, ApiServerUnreachableError) as error:
+        lost = isinstance(error, LeaseLostError)
         log.error("operator.leadership_lost" if lost else "operator.api_server_unreachable", error=str(error))
         if stop.is_set():
             os._exit(0)
@@ -165,7 +165,7 @@ class Operator:
         """Run until `stop` is set. Exceptions from background tasks propagate.
 
         Raises:
-            LeadershipLostError: The Lease was lost. The process must stop all work.
+            LeaseLostError: The Lease was lost. The process must stop all work.
             ApiServerUnreachableError: The API server did not respond for a minute.
             StartError: The CRDs are not installed.
             CredentialsError: No usable credentials were found.

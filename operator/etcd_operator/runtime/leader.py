@@ -34,7 +34,7 @@ RETRY_PERIOD_SECONDS = 0.5
 log = structlog.get_logger(__name__)
 
 
-class LeadershipLostError(Exception):
+class LeaseLostError(Exception):
     """This replica lost the Lease. Another replica may already be the leader."""
 
 
@@ -105,7 +105,7 @@ class LeaderElector:
             await asyncio.sleep(RETRY_PERIOD_SECONDS * random.uniform(0.8, 1.2))
 
     async def renew_forever(self) -> None:
-        """Renew the Lease until canceled. Raises `LeadershipLostError` if it is taken over or not renewed in time."""
+        """Renew the Lease until canceled. Raises `LeaseLostError` if it is taken over or not renewed in time."""
         assert self._renewed_at is not None, "Call acquire() first."
         while True:
             # Measure from when the last renewal was sent, so that a slow response does not delay the next one.
@@ -139,7 +139,7 @@ class LeaderElector:
                 if holder == self.identity:
                     return
                 self._renewed_at = None
-                raise LeadershipLostError(
+                raise LeaseLostError(
                     f"Lease {self._namespace}/{self._name} is now held by {holder or 'another replica'}."
                 )
             except (KubeError, TimeoutError) as failure:
@@ -148,7 +148,7 @@ class LeaderElector:
                     log.warning("election.renewal_failed", error=error, remaining_seconds=round(remaining, 1))
                 await asyncio.sleep(min(RETRY_PERIOD_SECONDS, max(0.0, deadline - self._clock())))
         self._renewed_at = None
-        raise LeadershipLostError(f"Lease {self._namespace}/{self._name} could not be renewed in time: {error}")
+        raise LeaseLostError(f"Lease {self._namespace}/{self._name} could not be renewed in time: {error}")
 
     async def _try_acquire_or_renew(self) -> str:
         """Acquire or renew the Lease if possible. Return the holder, or "" if unknown. Raises `KubeError`."""

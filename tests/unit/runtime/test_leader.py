@@ -11,7 +11,7 @@ from etcd_operator.runtime.leader import (
     RENEW_DEADLINE_FRACTION,
     WRITE_DEADLINE_FRACTION,
     LeaderElector,
-    LeadershipLostError,
+    LeaseLostError,
 )
 from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
 
@@ -169,7 +169,7 @@ async def test_leader_steps_down_before_lease_expires(world: World) -> None:
     first = world.candidate("first")
     await first.acquire()
     world.server.down = True
-    with pytest.raises(LeadershipLostError, match="could not be renewed"):
+    with pytest.raises(LeaseLostError, match="could not be renewed"):
         await first.renew_forever()
     assert world.now - 1000 == pytest.approx(RENEW_DEADLINE_FRACTION * LEASE_DURATION_SECONDS, abs=0.1)
     assert not first.may_write()
@@ -197,7 +197,7 @@ async def test_leader_stops_when_lease_has_another_holder(world: World) -> None:
     assert world.server.lease is not None
     world.server.lease["spec"]["holderIdentity"] = "other"
     world.server._store(world.server.lease)
-    with pytest.raises(LeadershipLostError, match="held by other"):
+    with pytest.raises(LeaseLostError, match="held by other"):
         await first.renew_forever()
     assert not first.may_write()
 

@@ -6,5 +6,5 @@ The modules of this package use these terms:
 - Host cluster: the Kubernetes cluster in which the operator runs.
 - Workload: a Deployment or StatefulSet that runs the API servers.
 - Agent: a pod that edits the kube-apiserver manifest on one kubeadm control plane node.
-- Claim: a binding reserves its etcd key prefix by publishing `status.arguments`.
+- Reservation: a binding reserves its etcd key prefix by publishing `status.arguments`.
 """

@@ -224,7 +224,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         for step in plan.steps:
             if not isinstance(step, StartAgent):
                 await self._executor.execute(observed, step)
-            elif desired is not None and _is_claim_published(observed, desired):
+            elif desired is not None and _is_reservation_published(observed, desired):
                 await self._executor.execute(observed, step)
                 message = f"Started an agent on node {step.node} that waits for the cutover."
                 self._events.emit(observed.raw, "Normal", "ConfiguringNode", message)
@@ -340,7 +340,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             problem = rules.find_etcd_problem(observed, probe_errors, await self._compare(memory, observed, desired))
         if problem is None:
             await self._record_served_data(observed, is_switching=True)
-        # Claim the prefix in the status first. The next reconcile checks for competing claims before it patches.
+        # Reserve the prefix in the status first. The next reconcile checks for other reservations before it patches.
         if problem is None and observed.binding.status.arguments == desired.arguments:
             drifted_by = field_managers.manager_of_arguments(observed) if is_drift else ""
             await self._executor.patch_workload(observed, patch)
@@ -353,7 +353,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
     async def _configure_nodes(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig
     ) -> Outcome:
-        """Run the next step for a kubeadm target. As for workloads, the status claims the prefix first."""
+        """Run the next step for a kubeadm target. As for workloads, the status reserves the prefix first."""
         step = stray_writes.check_consent(observed) or kubeadm.plan_node_step(observed, desired)
         if isinstance(step, Problem | Wait):
             return step
@@ -364,7 +364,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         node = "" if isinstance(step, DeleteAgentSecret) else step.node
         if node and (contender := self._competing_writer(memory, node)):
             return rules.contention_problem(observed, contender)
-        if _is_claim_published(observed, desired):
+        if _is_reservation_published(observed, desired):
             await self._executor.execute(observed, step)
             self._record_node_step(memory, observed, desired, step)
         return _CONTINUE
@@ -525,7 +525,7 @@ def _stray_record_patch(observed: Observation, outcome: Outcome) -> Manifest | N
     return stray_writes.record_patch(observed, record, is_blocked=is_blocked)
 
 
-def _is_claim_published(observed: Observation, desired: EtcdClientConfig) -> bool:
+def _is_reservation_published(observed: Observation, desired: EtcdClientConfig) -> bool:
     """Return whether the status names the target cluster and the arguments, which must precede any change of a node."""
     published = observed.binding.status
     is_uid_published = observed.control_plane is not None and published.cluster_uid == observed.control_plane.uid

@@ -20,7 +20,7 @@ from etcd_operator.controllers.binding.plan.field_managers import describe_disag
 from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
-from etcd_operator.controllers.binding.plan.rules import holds_prefix_claim
+from etcd_operator.controllers.binding.plan.rules import holds_reservation
 from etcd_operator.controllers.binding.plan.served_data import check_same_data
 from etcd_operator.controllers.binding.state.client_config import (
     EtcdClientConfig,
@@ -257,7 +257,7 @@ def _arguments(observed: Observation, desired: EtcdClientConfig | None, problem:
     """Return the arguments to publish. During a problem, keep the old ones while an API server may use them."""
     if desired and problem is None:
         return desired.arguments
-    return observed.binding.status.arguments if holds_prefix_claim(observed) else ()
+    return observed.binding.status.arguments if holds_reservation(observed) else ()
 
 
 def _certificate(observed: Observation) -> str | None:

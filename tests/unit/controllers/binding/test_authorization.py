@@ -24,7 +24,7 @@ __all__ = ["kube", "reconcile"]
 
 GUEST = Key("ApiServerBinding", "guest", "g")
 OLDER = {"uid": "0"}
-CLAIM = {"arguments": [f"--etcd-servers={URL}", "--etcd-prefix=/registry"]}
+RESERVATION = {"arguments": [f"--etcd-servers={URL}", "--etcd-prefix=/registry"]}
 
 
 def guest_binding(**spec: Any) -> Manifest:
@@ -35,7 +35,7 @@ def cluster_allowing(*namespaces: str) -> Manifest:
     return {**cluster(), "spec": {"access": {"bindingNamespaces": list(namespaces)}}}
 
 
-@pytest.mark.parametrize("status", [{}, CLAIM], ids=["older", "forged or former claim"])
+@pytest.mark.parametrize("status", [{}, RESERVATION], ids=["older", "forged or former reservation"])
 def test_only_allowed_binding_reserves_prefix(kube: FakeKube, reconcile: ReconcileRunner, status: Manifest) -> None:
     kube.put("ApiServerBinding", "g", {**guest_binding(target={"manual": {}}), "status": status}, "guest")
     kube.put("EtcdCluster", "a", cluster_allowing("guest"))

@@ -218,16 +218,16 @@ def test_steady_state_lists_only_pods(kube: FakeKube, reconcile: ReconcileRunner
     assert kube.listed == ["Pod"]
 
 
-def test_prefix_claim_that_the_cache_missed_blocks_the_patch(kube: FakeKube, reconcile: ReconcileRunner) -> None:
+def test_reservation_that_the_cache_missed_blocks_the_patch(kube: FakeKube, reconcile: ReconcileRunner) -> None:
     reconciles = iter(range(8))
 
-    def claim_prefix() -> None:
+    def reserve_prefix() -> None:
         if next(reconciles) == 1:
             older = {"metadata": {"uid": "a"}, "status": {"arguments": ["--etcd-prefix=/registry"]}}
             kube.put("ApiServerBinding", "older", {**binding(target={"manual": {}}), **older})
 
     kube.is_watch_frozen = True
-    reconcile(8, between=claim_prefix)
+    reconcile(8, between=reserve_prefix)
     assert (bound_reason(kube), arguments(kube)) == ("PrefixConflict", ["--v=2"])
 
 
@@ -455,7 +455,7 @@ def test_status_has_phase_and_ready_condition(
 
 
 @pytest.mark.parametrize("is_bound", [False, True])
-def test_oversized_binding_of_another_tenant_delays_only_a_new_claim(
+def test_oversized_binding_of_another_tenant_delays_only_a_new_reservation(
     kube: FakeKube, reconcile: ReconcileRunner, monkeypatch: pytest.MonkeyPatch, is_bound: bool
 ) -> None:
     list_objects = kube.list

@@ -586,9 +586,9 @@ def test_recreated_binding_has_new_identity() -> None:
         (observe_nodes(node("n1")), False),
     ],
 )
-def test_claim_is_held_while_api_server_may_use_it(at: Observation, kept: bool) -> None:
-    assert rules.holds_prefix_claim(with_status(at)) is kept
-    assert not rules.holds_prefix_claim(at)
+def test_reservation_is_held_while_api_server_may_use_it(at: Observation, kept: bool) -> None:
+    assert rules.holds_reservation(with_status(at)) is kept
+    assert not rules.holds_reservation(at)
 
 
 def without_annotations(server: Pod | None) -> Pod:

@@ -216,7 +216,7 @@ def test_invalid_instructions_or_settings_change_nothing(migration: Migration, s
     assert repr(migration.tenant.objects) == before
 
 
-def test_check_changes_nothing_and_claims_nothing(migration: Migration) -> None:
+def test_check_changes_nothing_and_reserves_nothing(migration: Migration) -> None:
     before = repr(migration.tenant.objects)
     migration.bind(migration=CHECK)
     assert migration.verdict == READY

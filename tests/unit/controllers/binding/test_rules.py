@@ -276,11 +276,11 @@ def test_revert_restores_previous_bindings_arguments_and_volume(name: str) -> No
 
 
 def test_binding_adopts_matching_workload_without_rollout() -> None:
-    first, renamed = configured_workload(make_observation()), with_claimed_prefix(recreated_binding("renamed"))
+    first, renamed = configured_workload(make_observation()), with_reservation(recreated_binding("renamed"))
     second = configured_workload(make_observation(workload=first, binding=renamed))
     assert second["spec"] == first["spec"]
-    assert rules.holds_prefix_claim(make_observation(workload=second, binding=renamed))
-    assert not rules.holds_prefix_claim(make_observation(workload=second))
+    assert rules.holds_reservation(make_observation(workload=second, binding=renamed))
+    assert not rules.holds_reservation(make_observation(workload=second))
 
 
 def test_original_arguments_are_recorded_once() -> None:
@@ -314,10 +314,10 @@ def test_cluster_endpoints_are_recognized_by_hostname(server: str, ours: bool) -
 
 def competing_binding(prefix: str, name: str = "a-first", holds_prefix: bool = False, **spec: Any) -> BindingSummary:
     built = binding(name=name, prefix=prefix, **{"target": {"deployment": {"name": "another"}}, **spec})
-    return BindingSummary.from_manifest(as_raw(with_claimed_prefix(built) if holds_prefix else built))
+    return BindingSummary.from_manifest(as_raw(with_reservation(built) if holds_prefix else built))
 
 
-def with_claimed_prefix(source: ApiServerBinding) -> ApiServerBinding:
+def with_reservation(source: ApiServerBinding) -> ApiServerBinding:
     """Return the binding with its prefix recorded in the status."""
     binding_status = source.status.model_copy(update={"arguments": (f"--etcd-prefix={source.spec.prefix}",)})
     return source.model_copy(update={"status": binding_status})
@@ -374,23 +374,21 @@ def test_binding_that_uses_prefix_keeps_it() -> None:
         competing_binding("/registry", holds_prefix=True),
     )
     assert reason(make_observation(other_bindings=(younger_holder,))) == "PrefixConflict"
-    observed = make_observation(binding=with_claimed_prefix(binding()))
+    observed = make_observation(binding=with_reservation(binding()))
     assert (
         reason(replace(observed, other_bindings=(younger_holder,))) == "PrefixConflict"
     )  # Both yield, then the older one retries.
     configured = configured_workload(observed)
     assert (
         reason(
-            make_observation(
-                binding=with_claimed_prefix(binding()), workload=configured, other_bindings=(older_holder,)
-            )
+            make_observation(binding=with_reservation(binding()), workload=configured, other_bindings=(older_holder,))
         )
         == ""
     )
     assert (
         reason(
             make_observation(
-                binding=with_claimed_prefix(binding()),
+                binding=with_reservation(binding()),
                 workload=configured,
                 other_bindings=(competing_binding("/registry"),),
             )

@@ -72,7 +72,7 @@ def _check_cluster_exists(observed: Observation, desired: EtcdClientConfig | Non
 def _is_within_grace_period(observed: Observation) -> bool:
     """Return whether a missing object may just not be applied yet. Never true once the API server uses the etcd."""
     created_at = observed.binding.metadata.creation_timestamp
-    return not holds_prefix_claim(observed) and (
+    return not holds_reservation(observed) and (
         created_at is None or observed.at - created_at < MISSING_OBJECT_GRACE_PERIOD
     )
 
@@ -111,8 +111,8 @@ def _check_target_conflict(observed: Observation, desired: EtcdClientConfig | No
 def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Reject overlapping prefixes. Two API servers that write the same keys destroy each other's objects.
 
-    A binding claims a prefix by publishing `status.arguments` before it changes anything. A binding whose API server
-    already uses the prefix keeps it. Any other binding yields to one that has a claim, or that is older and could
+    A binding reserves a prefix by publishing `status.arguments` before it changes anything. A binding whose API server
+    already uses the prefix keeps it. Any other binding yields to one that has a reservation, or that is older and could
     get its prefix.
     """
     binding = observed.binding_summary
@@ -120,7 +120,7 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
         return None
     for other in observed.other_bindings:
         competes = other.cluster == binding.cluster and (binding.workload is None or other.workload != binding.workload)
-        has_precedence = other.has_claim or (other.age < binding.age and not _belongs_to_others(observed, other))
+        has_precedence = other.has_reservation or (other.age < binding.age and not _belongs_to_others(observed, other))
         if competes and has_precedence and overlaps(_key_prefix(other), _key_prefix(binding)):
             remedy = "Recreate this binding with a spec.prefix that does not overlap."
             if other.namespace == binding.namespace:
@@ -181,7 +181,7 @@ def _is_using_prefix(observed: Observation) -> bool:
 
     The binding name on the workload is not enough: an earlier binding with that name may have used another cluster.
     """
-    if not holds_prefix_claim(observed):
+    if not holds_reservation(observed):
         return False
     try:
         return not needs_comparison(observed)
@@ -189,7 +189,7 @@ def _is_using_prefix(observed: Observation) -> bool:
         return True
 
 
-def holds_prefix_claim(observed: Observation) -> bool:
+def holds_reservation(observed: Observation) -> bool:
     """Return whether API servers may be using `status.arguments`, which must then stay to reserve the prefix."""
     has_arguments = bool(observed.binding.status.arguments)
     if observed.binding.spec.target.manual is not None:

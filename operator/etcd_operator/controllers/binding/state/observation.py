@@ -21,7 +21,7 @@ class BindingSummary:
     Attributes:
         age: (creation timestamp, UID). Older bindings sort first.
         prefix: The etcd key prefix of its API server.
-        has_claim: Whether it has claimed the prefix by publishing `status.arguments`.
+        has_reservation: Whether it has reserved the prefix by publishing `status.arguments`.
     """
 
     namespace: str
@@ -30,7 +30,7 @@ class BindingSummary:
     cluster: tuple[str, str]
     target: Manifest
     prefix: str
-    has_claim: bool
+    has_reservation: bool
 
     @classmethod
     def from_manifest(cls, raw: Manifest) -> "BindingSummary":
@@ -44,7 +44,7 @@ class BindingSummary:
             cluster=cluster_of_binding(raw),
             target=spec.get("target") or {},
             prefix=published_flags(published).get("etcd-prefix") or spec.get("prefix") or arguments.DEFAULT_PREFIX,
-            has_claim=bool(published),
+            has_reservation=bool(published),
         )
 
     @property

@@ -67,10 +67,10 @@ async def list_allowed_bindings(
         return None
     by_age = sorted(map(KubeObject, listed.items), key=lambda binding: (binding.created_at, binding.uid))
     bindings = (
-        ObservedBinding(identity=BindingIdentity.of(binding.raw), has_claim=bool(binding.status.get("arguments")))
+        ObservedBinding(identity=BindingIdentity.of(binding.raw), has_reservation=bool(binding.status.get("arguments")))
         for binding in by_age
     )
-    return tuple(sorted(bindings, key=lambda binding: not binding.has_claim))
+    return tuple(sorted(bindings, key=lambda binding: not binding.has_reservation))
 
 
 async def list_etcd_server_urls(

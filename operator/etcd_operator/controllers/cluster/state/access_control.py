@@ -41,7 +41,7 @@ from etcd_operator.core.problem import sentences
 MAX_BINDING_USERS = 200
 
 _ACCESS = {"Read": Access.READ, "ReadWrite": Access.READ_WRITE}
-#: A client with one of these prefixes administers all keys, and does not claim them as its own.
+#: A client with one of these prefixes administers all keys, and does not own them.
 _ADMINISTRATIVE_PREFIXES = ("", "/")
 _COMPACTION_REFUSAL = (
     "With access control, an API server cannot compact etcd's history, and spec.options.autoCompaction.mode of the "
@@ -102,7 +102,7 @@ def _binding_users(state: ClusterState) -> Iterator[User]:
     owners, stored = prefix_owners(state.observed), allowed_identities(state)
     accepted = []
     for identity in stored:
-        refusal = _ownership_refusal(state, owners, identity, has_claim=True)
+        refusal = _ownership_refusal(state, owners, identity, has_reservation=True)
         if not refusal:
             accepted.append(identity)
         is_retained = bindings is not None and identity not in existing
@@ -110,8 +110,10 @@ def _binding_users(state: ClusterState) -> Iterator[User]:
     new = existing.difference(stored)
     candidates = [binding for binding in bindings or () if binding.identity in new]
     for binding in candidates[:MAX_BINDING_USERS]:
-        refusal = _binding_refusal(state, binding.identity, accepted, has_claim=binding.has_claim)
-        refusal = refusal or _ownership_refusal(state, owners, binding.identity, has_claim=binding.has_claim)
+        refusal = _binding_refusal(state, binding.identity, accepted, has_reservation=binding.has_reservation)
+        refusal = refusal or _ownership_refusal(
+            state, owners, binding.identity, has_reservation=binding.has_reservation
+        )
         if not refusal:
             accepted.append(binding.identity)
         yield _binding_user(state, binding.identity, refusal=refusal)
@@ -137,7 +139,7 @@ def _binding_user(
 
 
 def _binding_refusal(
-    state: ClusterState, identity: BindingIdentity, accepted: Sequence[BindingIdentity], *, has_claim: bool
+    state: ClusterState, identity: BindingIdentity, accepted: Sequence[BindingIdentity], *, has_reservation: bool
 ) -> str:
     """Return why a binding gets no user, or "" if it gets one.
 
@@ -152,7 +154,7 @@ def _binding_refusal(
             "Secrets of the users that status.accessControl lists as Retained."
         )
     taken = [other.key_prefix for other in accepted if other.namespace != identity.namespace]
-    if identity.namespace != state.desired.names.namespace and not has_claim:
+    if identity.namespace != state.desired.names.namespace and not has_reservation:
         taken += _prefixes_of_clients(state)
     if any(overlaps(prefix, identity.key_prefix) for prefix in taken):
         return (
@@ -163,7 +165,7 @@ def _binding_refusal(
 
 
 def _ownership_refusal(
-    state: ClusterState, owners: Sequence[PrefixOwner], identity: BindingIdentity, *, has_claim: bool
+    state: ClusterState, owners: Sequence[PrefixOwner], identity: BindingIdentity, *, has_reservation: bool
 ) -> str:
     """Return why the binding's namespace cannot own its prefix, or "" if it does or can.
 
@@ -174,7 +176,7 @@ def _ownership_refusal(
     if belongs_to_others(owners, namespace, prefix):
         return handover
     is_entitled = namespace == observed.names.namespace or is_owner(owners, namespace, prefix)
-    if is_entitled or _has_access(state, identity, has_claim=has_claim):
+    if is_entitled or _has_access(state, identity, has_reservation=has_reservation):
         return ""
     if len(owners) >= MAX_PREFIX_OWNERS:
         return (
@@ -186,21 +188,21 @@ def _ownership_refusal(
     return handover if observed.key_counts[prefix] else ""
 
 
-def _has_access(state: ClusterState, identity: BindingIdentity, *, has_claim: bool) -> bool:
+def _has_access(state: ClusterState, identity: BindingIdentity, *, has_reservation: bool) -> bool:
     """Whether the binding's API server may already use its prefix: as its own user, or still as root."""
     store = state.observed.auth
     if store is None:
         return True  # No user is created or deleted until etcd can be read.
     is_enforced = state.desired.is_closed_to_clients or (state.desired.access is not None and store.status.enabled)
-    return identity.user in store.users or (has_claim and not is_enforced)
+    return identity.user in store.users or (has_reservation and not is_enforced)
 
 
 def pending_owner_changes(state: ClusterState) -> list[AuthChange]:
     """Return the requests that record the owners of prefixes. Without access control, nothing waits for them."""
     observed = state.observed
     if not state.desired.wants_access_control:
-        claims = [binding.identity for binding in observed.bindings or () if binding.has_claim]
-        return owner_changes(observed, claims[:MAX_BINDING_USERS], ())
+        reserving = [binding.identity for binding in observed.bindings or () if binding.has_reservation]
+        return owner_changes(observed, reserving[:MAX_BINDING_USERS], ())
     users = [user.identity for user in _binding_users(state) if user.identity and not user.refusal]
     # Recording the refused prefixes keeps them refused if their keys are deleted or access control is disabled.
     reserved = [prefix for prefix, count in observed.key_counts.items() if count]

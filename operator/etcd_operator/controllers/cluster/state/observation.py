@@ -201,12 +201,12 @@ class RequestResult:
 class ObservedBinding:
     """An ApiServerBinding that may use the cluster.
 
-    `has_claim` is True if the binding has published its API server's arguments in `status.arguments`. The API server
-    may then already use its key prefix, so the binding takes precedence over others that request that prefix.
+    `has_reservation` is True if the binding has published `status.arguments`. Its API server may then already use its
+    key prefix, so the binding takes precedence over others that request that prefix.
     """
 
     identity: BindingIdentity
-    has_claim: bool
+    has_reservation: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -304,8 +304,8 @@ class Observation:
     #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
     client_secrets: ObservedClientSecrets = field(default_factory=ObservedClientSecrets)
-    #: Read only for access control or other namespaces. Bindings with `has_claim` come first, and each group is sorted
-    #: oldest first. `None` if unknown.
+    #: Read only for access control or other namespaces. Bindings with a reservation come first, and each group is
+    #: sorted oldest first. `None` if unknown.
     bindings: tuple[ObservedBinding, ...] | None = ()
     #: etcd's users and roles, or why they could not be read. Both are `None` if not needed, or without a quorum.
     auth: AuthStore | None = None
