@@ -2111,10 +2111,8 @@ spec:
                 snapshotCount: 10000
               paused: false
               proxy:
-                balance: RoundRobin
                 enabled: true
                 image: docker.io/library/haproxy:3.0
-                pullPolicy: IfNotPresent
                 replicas: 2
                 resources:
                   requests:
@@ -2125,7 +2123,6 @@ spec:
                   type: ClusterIP
                 timeouts:
                   client: 30m
-                  connect: 4s
                   server: 30m
               recovery:
                 acceptDataLoss: false
@@ -4065,10 +4062,8 @@ spec:
                 type: object
               proxy:
                 default:
-                  balance: RoundRobin
                   enabled: true
                   image: docker.io/library/haproxy:3.0
-                  pullPolicy: IfNotPresent
                   replicas: 2
                   resources:
                     requests:
@@ -4079,19 +4074,9 @@ spec:
                     type: ClusterIP
                   timeouts:
                     client: 30m
-                    connect: 4s
                     server: 30m
                 description: HAProxy load balancer in front of the members.
                 properties:
-                  balance:
-                    default: RoundRobin
-                    description: 'Load balancing algorithm for new connections: RoundRobin, LeastConnections, or
-                      First (first healthy member).'
-                    enum:
-                    - RoundRobin
-                    - LeastConnections
-                    - First
-                    type: string
                   enabled:
                     default: true
                     description: Whether the Service named after the EtcdCluster routes to the proxy. If false,
@@ -4099,8 +4084,12 @@ spec:
                     type: boolean
                   image:
                     default: docker.io/library/haproxy:3.0
-                    description: Container image of HAProxy 2.6 or later. It must have the same layout as the official
+                    description: 'Container image of HAProxy 2.6 or later. It must have the same layout as the official
                       image.
+
+
+                      The proxy uses the pull secrets in spec.image.pullSecrets. To change its pull policy, use
+                      podTemplate.'
                     maxLength: 512
                     minLength: 1
                     type: string
@@ -4154,14 +4143,6 @@ spec:
                         - Platform
                         type: string
                     type: object
-                  pullPolicy:
-                    default: IfNotPresent
-                    description: Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets.
-                    enum:
-                    - Always
-                    - IfNotPresent
-                    - Never
-                    type: string
                   replicas:
                     default: 2
                     description: Number of proxy pods.
@@ -4267,7 +4248,6 @@ spec:
                   timeouts:
                     default:
                       client: 30m
-                      connect: 4s
                       server: 30m
                     description: Connection timeouts of the proxy.
                     properties:
@@ -4278,16 +4258,7 @@ spec:
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration between 100ms and 596h, such as 4s or 30m
-                          rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
-                            && duration(self) <= duration('596h')
-                      connect:
-                        default: 4s
-                        description: Timeout for connecting to a member.
-                        maxLength: 32
-                        type: string
-                        x-kubernetes-validations:
-                        - message: must be a duration between 100ms and 596h, such as 4s or 30m
+                        - message: must be a duration between 100ms and 596h, such as 30m
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
                             && duration(self) <= duration('596h')
                       server:
@@ -4296,7 +4267,7 @@ spec:
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
-                        - message: must be a duration between 100ms and 596h, such as 4s or 30m
+                        - message: must be a duration between 100ms and 596h, such as 30m
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
                             && duration(self) <= duration('596h')
                     type: object

@@ -257,7 +257,7 @@ async def wait_watches_opened(watches: Watches, opened: int) -> None:
 
 @pytest.mark.slow
 def test_invalid_proxy_image_is_reported_without_outage(front: Etcd) -> None:
-    front.apply(members=3, proxy={**PROXY, "image": "registry.invalid/haproxy:1", "pullPolicy": "IfNotPresent"})
+    front.apply(members=3, proxy={**PROXY, "image": "registry.invalid/haproxy:1"})
     text = front.wait_condition("ProxiesUnhealthy", "cannot pull image registry.invalid/haproxy:1", timeout=60)
     assert "2 of 2 proxies are ready" in text
     front.put("meanwhile", "written")

@@ -14,15 +14,13 @@ from etcd_operator.api.units import Duration
 #: HAProxy fails to start with a timeout above 2^31 ms.
 _TIMEOUT_RULE = Rule(
     f"{is_duration('self')} && duration(self) >= duration('100ms') && duration(self) <= duration('596h')",
-    "must be a duration between 100ms and 596h, such as 4s or 30m",
+    "must be a duration between 100ms and 596h, such as 30m",
 )
 
 
 class ProxyTimeouts(ApiModel):
     """Connection timeouts of the proxy."""
 
-    connect: Annotated[Duration, _TIMEOUT_RULE] = Duration("4s")
-    """Timeout for connecting to a member."""
     client: Annotated[Duration, _TIMEOUT_RULE] = Duration("30m")
     """Client inactivity timeout. A watch without events can reach it, in which case etcd clients reconnect."""
     server: Annotated[Duration, _TIMEOUT_RULE] = Duration("30m")
@@ -95,11 +93,10 @@ class ProxySpec(ApiModel):
         Field(min_length=1, max_length=512),
         Rule(f"self.matches('{IMAGE_PATTERN}')", "must be an image reference, such as registry.example/haproxy:3.0"),
     ] = "docker.io/library/haproxy:3.0"
-    """Container image of HAProxy 2.6 or later. It must have the same layout as the official image."""
-    pull_policy: Literal["Always", "IfNotPresent", "Never"] = "IfNotPresent"
-    """Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets."""
-    balance: Literal["RoundRobin", "LeastConnections", "First"] = "RoundRobin"
-    """Load balancing algorithm for new connections: RoundRobin, LeastConnections, or First (first healthy member)."""
+    """Container image of HAProxy 2.6 or later. It must have the same layout as the official image.
+
+    The proxy uses the pull secrets in spec.image.pullSecrets. To change its pull policy, use podTemplate.
+    """
     timeouts: ProxyTimeouts = Field(default_factory=ProxyTimeouts)
     """Connection timeouts of the proxy."""
     resources: ResourceRequirements = ResourceRequirements(requests={"cpu": "50m", "memory": "64Mi"})

@@ -1056,8 +1056,10 @@ spec:
                       maximum: 9
                       default: 2
                     image:
-                      description: Container image of HAProxy 2.6 or later. It must have the same layout as the
-                        official image.
+                      description: |-
+                        Container image of HAProxy 2.6 or later. It must have the same layout as the official image.
+
+                        The proxy uses the pull secrets in spec.image.pullSecrets. To change its pull policy, use podTemplate.
                       type: string
                       minLength: 1
                       maxLength: 512
@@ -1065,43 +1067,17 @@ spec:
                         - message: must be an image reference, such as registry.example/haproxy:3.0
                           rule: self.matches('^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$')
                       default: docker.io/library/haproxy:3.0
-                    pullPolicy:
-                      description: Image pull policy. The proxy uses the pull secrets in spec.image.pullSecrets.
-                      type: string
-                      enum:
-                        - Always
-                        - IfNotPresent
-                        - Never
-                      default: IfNotPresent
-                    balance:
-                      description: 'Load balancing algorithm for new connections: RoundRobin, LeastConnections,
-                        or First (first healthy member).'
-                      type: string
-                      enum:
-                        - RoundRobin
-                        - LeastConnections
-                        - First
-                      default: RoundRobin
                     timeouts:
                       description: Connection timeouts of the proxy.
                       type: object
                       properties:
-                        connect:
-                          description: Timeout for connecting to a member.
-                          type: string
-                          maxLength: 32
-                          x-kubernetes-validations:
-                            - message: must be a duration between 100ms and 596h, such as 4s or 30m
-                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
-                                && duration(self) <= duration('596h')
-                          default: 4s
                         client:
                           description: Client inactivity timeout. A watch without events can reach it, in which
                             case etcd clients reconnect.
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
-                            - message: must be a duration between 100ms and 596h, such as 4s or 30m
+                            - message: must be a duration between 100ms and 596h, such as 30m
                               rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
                                 && duration(self) <= duration('596h')
                           default: 30m
@@ -1110,12 +1086,11 @@ spec:
                           type: string
                           maxLength: 32
                           x-kubernetes-validations:
-                            - message: must be a duration between 100ms and 596h, such as 4s or 30m
+                            - message: must be a duration between 100ms and 596h, such as 30m
                               rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
                                 && duration(self) <= duration('596h')
                           default: 30m
                       default:
-                        connect: 4s
                         client: 30m
                         server: 30m
                     resources:
@@ -1266,10 +1241,7 @@ spec:
                     enabled: true
                     replicas: 2
                     image: docker.io/library/haproxy:3.0
-                    pullPolicy: IfNotPresent
-                    balance: RoundRobin
                     timeouts:
-                      connect: 4s
                       client: 30m
                       server: 30m
                     resources:
@@ -2677,10 +2649,7 @@ spec:
                   enabled: true
                   replicas: 2
                   image: docker.io/library/haproxy:3.0
-                  pullPolicy: IfNotPresent
-                  balance: RoundRobin
                   timeouts:
-                    connect: 4s
                     client: 30m
                     server: 30m
                   resources:

@@ -14,7 +14,6 @@ STATS_PATH = "/haproxy_stats"
 STATS_USER, STATS_PASSWORD = "STATS_USER", "STATS_PASSWORD"
 #: The environment variables with the pod's primary address, and with all its addresses separated by commas.
 POD_IP, POD_IPS = "POD_IP", "POD_IPS"
-BALANCE = {"RoundRobin": "roundrobin", "LeastConnections": "leastconn", "First": "first"}
 #: The name of the member port for each HAProxy backend.
 BACKENDS = {"members": "client", "members-http": "http"}
 #: How long a stopping proxy waits for connections to close. It must be below the pod's grace period.
@@ -90,7 +89,7 @@ defaults
   # Retry on another member if one fails between health checks.
   option redispatch 1
   retries 3
-  timeout connect {timeouts.connect.milliseconds()}ms
+  timeout connect 4s
   timeout client {timeouts.client.milliseconds()}ms
   timeout server {timeouts.server.milliseconds()}ms
   timeout check 2s
@@ -115,16 +114,16 @@ frontend http
 {_bind(HTTP_PORT)}
   default_backend members-http
 
-{_backend(names, spec, "members", _CHECKS)}
-{_backend(names, spec, "members-http", _HTTP_CHECKS)}
+{_backend(names, "members", _CHECKS)}
+{_backend(names, "members-http", _HTTP_CHECKS)}
 {_STATS}"""
 
 
-def _backend(names: Names, spec: ProxySpec, name: str, checks: str) -> str:
+def _backend(names: Names, name: str, checks: str) -> str:
     """Build the backend for one member port, with a server slot for every possible member."""
     return f"""\
 backend {name}
-  balance {BALANCE[spec.balance]}
+  balance roundrobin
   option httpchk
   http-check send meth GET uri /readyz
   http-check expect status 200

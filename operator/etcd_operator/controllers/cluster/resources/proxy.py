@@ -139,7 +139,7 @@ def _container(desired: DesiredCluster) -> Manifest:
     return {
         "name": PROXY_CONTAINER,
         "image": desired.proxy.image,
-        "imagePullPolicy": desired.proxy.pull_policy,
+        "imagePullPolicy": "IfNotPresent",
         "command": ["haproxy", "-W", "-db", "-f", f"{_CONFIG_DIRECTORY}/haproxy.cfg"],
         "env": [
             _from_secret(desired, STATS_USER, "username"),

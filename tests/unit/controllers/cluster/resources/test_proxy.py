@@ -3,8 +3,6 @@
 import re
 from typing import Any
 
-import pytest
-
 from etcd_operator.controllers.cluster.resources.haproxy import BACKENDS, haproxy_config
 from etcd_operator.controllers.cluster.resources.proxy import (
     Login,
@@ -27,16 +25,8 @@ def pod(password: str = "known", **proxy: Any) -> Any:
     return manifest["spec"]["template"]
 
 
-@pytest.mark.parametrize(
-    ("balance", "line"),
-    [("RoundRobin", "roundrobin"), ("LeastConnections", "leastconn"), ("First", "first")],
-)
-def test_balance(balance: str, line: str) -> None:
-    assert config(balance=balance).count(f"balance {line}") == 2
-
-
 def test_timeouts_are_configurable() -> None:
-    assert {"timeout connect 4000ms", "timeout client 1800000ms", "timeout server 1800000ms"} <= set(config())
+    assert {"timeout client 1800000ms", "timeout server 1800000ms"} <= set(config())
     assert "timeout client 3600000ms" in config(timeouts={"client": "1h"})
 
 
@@ -84,7 +74,7 @@ def test_proxies_prefer_separate_nodes_then_zones() -> None:
 
 
 def test_config_or_password_change_updates_pod_template() -> None:
-    changes: tuple[dict[str, Any], ...] = ({}, {"balance": "First"}, {"replicas": 3}, {"password": "another"})
+    changes: tuple[dict[str, Any], ...] = ({}, {"timeouts": {"client": "1h"}}, {"replicas": 3}, {"password": "another"})
     assert len({str(pod(**change)["metadata"]["annotations"]) for change in changes}) == 3
 
 
