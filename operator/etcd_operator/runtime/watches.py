@@ -53,9 +53,9 @@ HEARTBEAT_INTERVAL_SECONDS = 1.0
 HEARTBEAT_TIMEOUT_SECONDS = 60.0
 
 #: The longest delay before Kopf retries a request.
-MAX_RETRY_SECONDS = 10.0
+MAX_RETRY_SECONDS = 5.0
 #: Kopf is restarted after this many heartbeats without an open request. They must outlast `MAX_RETRY_SECONDS`.
-MAX_IDLE_HEARTBEATS = 15
+MAX_IDLE_HEARTBEATS = 8
 
 #: What one watch covers: a resource and a namespace, or None for all.
 Scope = tuple[Resource, str | None]
@@ -182,8 +182,8 @@ class Watcher:
     async def _monitor_kopf(self, activity: "_Activity") -> None:
         """Update the heartbeat, and return if Kopf has stopped watching without exiting.
 
-        This was observed when Kopf was stopped while waiting for credentials. The loop counts heartbeats, because
-        time also passes while the process is suspended.
+        Kopf can hang after an error event in a watch, or while it waits for credentials. The loop counts heartbeats,
+        because time also passes while the process is suspended.
         """
         idle_heartbeats = 0
         while self._stopped or idle_heartbeats < MAX_IDLE_HEARTBEATS:
