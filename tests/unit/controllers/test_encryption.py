@@ -126,11 +126,11 @@ def encrypted_restore(key: str | None = KEY_FILE, **spec: Any) -> RestoreWorld:
 @pytest.mark.parametrize(
     ("spec", "key", "reason"),
     [
-        ({}, None, "IdentityRequired"),
+        ({}, None, "IdentityInvalid"),
         ({"decryption": KEYS}, None, "IdentityInvalid"),
         ({"decryption": KEYS}, RECIPIENT, "IdentityInvalid"),
         ({"decryption": KEYS, **FROM_LOCATION}, None, "IdentityInvalid"),
-        ({"decryption": KEYS}, OTHER_IDENTITY, "IdentityMismatch"),
+        ({"decryption": KEYS}, OTHER_IDENTITY, "IdentityInvalid"),
     ],
     ids=["no field", "no Secret", "public key", "location", "wrong key"],
 )

@@ -70,10 +70,10 @@ def check_secrets(observed: Observation) -> Problem | None:
         keys = observed.secrets.get(name)
         if keys is None:
             message = f"Secret {name} in spec.store does not exist. Create it in this namespace."
-            return Problem(reason=BackupReason.SECRET_NOT_FOUND, message=message)
+            return Problem(reason=BackupReason.STORE_NOT_READY, message=message)
         if missing := [key for key in required_keys if key not in keys]:
             message = f"Secret {name} in spec.store is incomplete. Add {' and '.join(missing)} to it."
-            return Problem(reason=BackupReason.SECRET_INCOMPLETE, message=message)
+            return Problem(reason=BackupReason.STORE_NOT_READY, message=message)
     return None
 
 
@@ -83,7 +83,7 @@ def check_claim(observed: Observation) -> Problem | None:
     if volume is None or observed.claim_exists:
         return None
     message = f"PersistentVolumeClaim {volume.claim_name} in spec.store does not exist. Create it in this namespace."
-    return Problem(reason=BackupReason.CLAIM_NOT_FOUND, message=message)
+    return Problem(reason=BackupReason.STORE_NOT_READY, message=message)
 
 
 def check_settings(observed: Observation) -> Problem | None:

@@ -71,7 +71,7 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
             " Secret in spec.decryption.identityRef of the EtcdRestore, or spec.bootstrap.decryption.identityRef of a"
             f" new EtcdCluster. The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
         )
-        return Problem(reason=RestoreReason.IDENTITY_REQUIRED, message=message) if recipients else None
+        return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message) if recipients else None
     if not secret.recipients:
         message = (
             f"Secret {secret.name} does not exist in this namespace, or has no valid age private key."
@@ -86,5 +86,5 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
             f"No private key in Secret {secret.name} can decrypt backup {backup}. Add the matching key to the Secret."
             f" The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
         )
-        return Problem(reason=RestoreReason.IDENTITY_MISMATCH, message=message)
+        return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message)
     return None

@@ -30,7 +30,7 @@ def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:
         return Problem(reason=RestoreReason.BACKUP_FAILED, message=message)
     if status.phase != "Completed":
         message = f"Waiting for EtcdBackup {name} to complete."
-        return Problem(reason=RestoreReason.BACKUP_IN_PROGRESS, message=message, transient=True)
+        return Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message=message, transient=True)
     return RestoreSource(
         location=backup.location,
         time=status.started_at or backup.metadata.creation_timestamp,
@@ -48,7 +48,7 @@ def choose_scheduled_backup(schedule: EtcdBackupSchedule) -> str | Problem:
     name, status = schedule.metadata.name, schedule.status
     if status.last_backup is None:
         message = f"Waiting for a successful backup from EtcdBackupSchedule {name}."
-        return Problem(reason=RestoreReason.NO_BACKUP_YET, message=message, transient=True)
+        return Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message=message, transient=True)
     if not status.held_backups:
         return status.last_backup.name
     candidates = describe_backups(
@@ -65,9 +65,8 @@ def choose_scheduled_backup(schedule: EtcdBackupSchedule) -> str | Problem:
 
 def not_found_problem(kind: str, name: str) -> Problem:
     """Return the problem for a reference to a missing object."""
-    reason = RestoreReason.BACKUP_NOT_FOUND if kind == "EtcdBackup" else RestoreReason.SCHEDULE_NOT_FOUND
     message = f"{kind} {name} does not exist in this namespace. To restore directly from a store, use from.location."
-    return Problem(reason=reason, message=message)
+    return Problem(reason=RestoreReason.BACKUP_NOT_FOUND, message=message)
 
 
 def backup_conditions(

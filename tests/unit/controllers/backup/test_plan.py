@@ -44,9 +44,9 @@ def test_running_cluster_does_not_block_backup() -> None:
         ({"cluster": cluster(bootstrap=None)}, "ClusterNotReady"),
         ({"cluster": cluster(endpoints=None)}, "ClusterNotReady"),
         ({"cluster": cluster(conditions=[condition("Available", "Hibernated")])}, "ClusterHibernated"),
-        ({"secrets": {"s3": None}}, "SecretNotFound"),
-        ({"secrets": {"s3": frozenset({"AWS_ACCESS_KEY_ID"})}}, "SecretIncomplete"),
-        ({"spec": {"store": {"volume": {"claimName": "backups"}}}, "claim_exists": False}, "ClaimNotFound"),
+        ({"secrets": {"s3": None}}, "StoreNotReady"),
+        ({"secrets": {"s3": frozenset({"AWS_ACCESS_KEY_ID"})}}, "StoreNotReady"),
+        ({"spec": {"store": {"volume": {"claimName": "backups"}}}, "claim_exists": False}, "StoreNotReady"),
     ],
 )
 def test_missing_prerequisite_sets_pending_phase(given: dict[str, Any], reason: str) -> None:

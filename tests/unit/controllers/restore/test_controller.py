@@ -171,7 +171,7 @@ def test_chosen_backup_is_not_replaced_by_newer_one(world: World) -> None:
     ("status", "reason", "expected_text"),
     [
         ({**COMPLETE, "phase": "Failed"}, "BackupFailed", "choose another backup"),
-        ({"phase": "Running"}, "BackupInProgress", f"Waiting for EtcdBackup {BACKUP} to complete."),
+        ({"phase": "Running"}, "WaitingForBackup", f"Waiting for EtcdBackup {BACKUP} to complete."),
         ({**COMPLETE, "etcdVersion": "3.8.0"}, "IncompatibleVersion", "a release that supports etcd 3.8"),
     ],
 )

@@ -29,7 +29,7 @@ from support.merge_patch import merged
 from support.restores import NEW_CLUSTER, NEW_CLUSTER_REQUEST_ID, NOW, REQUEST_ID, SOURCE, cluster, restore_observation
 
 GOOD_SNAPSHOT = SafetySnapshot(name="back-before-x", phase="Completed", message="")
-BACKUP_RUNNING = Problem(reason="BackupInProgress", message="m")
+BACKUP_RUNNING = Problem(reason="WaitingForBackup", message="m")
 RESTORE_REQUEST = {"rollback": False}
 CONDITION = {"type": "Restored", "status": "False", "reason": "Failed", "message": "Cluster progress. More details."}
 CONDITION |= {"lastTransitionTime": "2026-11-21T08:59:00Z"}
@@ -77,7 +77,7 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
         (restore_observation(cluster(bootstrapped=False)), "ClusterNotReady"),
         (restore_observation(cluster(available="False", reason="Hibernated")), "ClusterNotReady"),
         (restore_observation(cluster(available="False", reason="Resuming")), "ClusterNotReady"),
-        (restore_observation(cluster(), source=BACKUP_RUNNING), "BackupInProgress"),
+        (restore_observation(cluster(), source=BACKUP_RUNNING), "WaitingForBackup"),
         (restore_observation(cluster(), blocking_restore="EtcdRestore other"), "WaitingForOtherRestore"),
         (restore_observation(cluster(version="3.6.16")), "IncompatibleVersion"),
         (
@@ -210,7 +210,7 @@ def test_a_new_cluster_is_created_and_followed() -> None:
     [
         (restore_observation(cluster(), newCluster=NEW_CLUSTER), "ClusterAlreadyExists"),
         (restore_observation(None, status={"phase": "Staging"}, newCluster=NEW_CLUSTER), "ClusterDeleted"),
-        (restore_observation(None, source=BACKUP_RUNNING, newCluster=NEW_CLUSTER), "BackupInProgress"),
+        (restore_observation(None, source=BACKUP_RUNNING, newCluster=NEW_CLUSTER), "WaitingForBackup"),
         (restore_observation(None, newCluster={"name": "b", "spec": {"version": "3.6.16"}}), "IncompatibleVersion"),
     ],
 )
@@ -325,7 +325,7 @@ def test_staging_problem_sets_degraded() -> None:
 @pytest.mark.parametrize(
     ("state", "backup_reason", "seconds", "degraded"),
     [
-        ("Pending", "ClaimNotFound", 60, True),
+        ("Pending", "StoreNotReady", 60, True),
         ("Running", "PodPending", 60, True),
         ("Running", "PodPending", 5, False),
         ("Running", "Connecting", 60, True),

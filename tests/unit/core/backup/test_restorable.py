@@ -43,8 +43,8 @@ def test_complete_backup_is_restorable_at_any_verification_level(verified: str) 
 @pytest.mark.parametrize(
     ("status", "reason", "transient"),
     [
-        ({}, "BackupInProgress", True),
-        ({"phase": "Running"}, "BackupInProgress", True),
+        ({}, "WaitingForBackup", True),
+        ({"phase": "Running"}, "WaitingForBackup", True),
         ({"phase": "Failed", "conditions": [FAILED]}, "BackupFailed", False),
     ],
 )
