@@ -5,17 +5,16 @@ from dataclasses import replace
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
-from etcd_operator.controllers.cluster.operations.findings import collect_findings
 from etcd_operator.controllers.cluster.operations.order import derive_state, plan
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.report import build_cluster_status
+from etcd_operator.controllers.cluster.status.build import build_cluster_status
 
 
 def status_for(state: ClusterState, outcome: Outcome | None = None, turn: Turn | None = None) -> EtcdClusterStatus:
     """Build the status. By default, the outcome is that of the next plan."""
-    return build_cluster_status(state, collect_findings(state), outcome or Outcome(plan=plan(state)), turn or Turn())
+    return build_cluster_status(state, outcome or Outcome(plan=plan(state)), turn or Turn())
 
 
 def with_reported_status(observed: Observation) -> Observation:

@@ -144,3 +144,5 @@ class Reason(StrEnum):
 
 #: The reasons with which the Available condition reports an outage that `spec.hibernation` causes.
 HIBERNATION_REASONS = frozenset({Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING})
+#: The reasons of an outage that is no fault.
+EXPECTED_OUTAGE_REASONS = HIBERNATION_REASONS | {Reason.BOOTSTRAPPING, Reason.CREATING_CLIENT_ACCESS, Reason.STARTING}

@@ -9,19 +9,13 @@ import pytest
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.cluster.operations.common.steps import (
-    Apply,
-    Delete,
-    Operation,
-    Outcome,
-    Plan,
-    RecordBootstrap,
-)
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Outcome, Plan, RecordBootstrap
+from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.status.build import has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
-from etcd_operator.controllers.cluster.status.report import has_changed
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.core.pki.inspection import inspect
 from etcd_operator.core.problem import Problem
@@ -409,7 +403,7 @@ def test_repairs_emit_events_but_initial_creation_does_not() -> None:
     step = Apply(manifest={}, absent=True, reason="Creating ConfigMap a-config.")
     assert events_for_steps(Plan(steps=(step,), rule="sync_workload"), published=False) == []
     assert len(events_for_steps(Plan(steps=(step,), rule="sync_workload"), published=True)) == 1
-    assert len(events_for_steps(Plan(steps=(step,), operation=Operation.RESTART_BOOTSTRAP), published=False)) == 1
+    assert len(events_for_steps(Plan(steps=(step,), operation=OperationName.BOOTSTRAP), published=False)) == 1
 
 
 def test_bootstrap_and_deletions_always_emit_events() -> None:

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.cluster.operations.common.steps import Operation, Plan
-from etcd_operator.controllers.cluster.operations.defragmentation.runs import defragmentation_deadlines
-from etcd_operator.controllers.cluster.operations.healing.grace_period import timer_deadlines
+from etcd_operator.controllers.cluster.operations.common.steps import Plan
+from etcd_operator.controllers.cluster.operations.gates import OperationName
+from etcd_operator.controllers.cluster.operations.order import OPERATIONS
 from etcd_operator.controllers.cluster.operations.tls.reload import time_until_second_refresh
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
@@ -45,7 +45,7 @@ JITTER_FRACTION = 0.25
 
 #: Added to a deadline, so that it has passed when the evaluation runs.
 _DEADLINE_MARGIN_SECONDS = 0.05
-_OFFLINE_OPERATIONS = (Operation.RESTORE, Operation.QUORUM_RECOVERY)
+_OFFLINE_OPERATIONS = (OperationName.RESTORE, OperationName.RECOVERY)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -101,7 +101,7 @@ def schedule_polls(
 
 def is_progress(plan: Plan) -> bool:
     """Whether the plan changes the cluster, as opposed to waiting or asking Kubernetes to try again."""
-    return bool(plan.steps) and plan.operation is not Operation.RETRY_POD_CREATION
+    return bool(plan.steps) and not plan.is_reminder
 
 
 def progress_marker(cluster: EtcdCluster, names: Names, objects: Objects) -> int:
@@ -134,12 +134,12 @@ def _jitter(observed: Observation) -> float:
 
 def is_impaired(state: ClusterState, plan: Plan) -> bool:
     """Whether a cluster that has served clients lacks a member or rejects writes, and the operator may repair it."""
-    if not state.published or state.observed.cluster.spec.paused or state.desired.is_hibernated:
+    if not state.published or state.observed.cluster.spec.paused or state.desired.is_shut_down:
         return False
     membership = state.membership
     if membership.unhealthy or membership.learners or not all(map(is_fence, membership.alarms)):
         return True
-    return plan.operation in (*_OFFLINE_OPERATIONS, Operation.AWAIT_MEMBERSHIP)
+    return plan.operation in (*_OFFLINE_OPERATIONS, OperationName.MEMBERSHIP_CHANGE)
 
 
 def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, has_rejections: bool) -> bool:
@@ -154,14 +154,14 @@ def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, h
 def _has_unfinished_work(state: ClusterState, plan: Plan) -> bool:
     if state.observed.cluster.spec.paused:
         # The status of an unhealthy member still changes over time.
-        return bool(state.membership.unhealthy) and not state.desired.is_hibernated
+        return bool(state.membership.unhealthy) and not state.desired.is_shut_down
     return bool(plan.steps or plan.waiting or state.observed.membership_refusal)
 
 
 def _min_delay(state: ClusterState, plan: Plan) -> float:
     running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
     is_starting = any(not member.healthy for member in running) or not state.desired.bootstrapped
-    is_joining = bool(state.membership.learners) or plan.operation is Operation.AWAIT_MEMBERSHIP
+    is_joining = bool(state.membership.learners) or plan.operation is OperationName.MEMBERSHIP_CHANGE
     # A migration blocks writes until the members have hashed the restored keys, and no watch event reports that.
     restored = state.desired.restored
     is_verifying = restored is not None and restored.phase == "Starting" and bool(restored.migration_fences)
@@ -171,7 +171,7 @@ def _min_delay(state: ClusterState, plan: Plan) -> float:
 def _seconds_until_deadlines(state: ClusterState, status: EtcdClusterStatus) -> list[float]:
     """Return the seconds until each future deadline. Certificate rules also use the operator's own clock."""
     observed = state.observed
-    deadlines = [*timer_deadlines(state), *defragmentation_deadlines(state, status.defragmentation)]
+    deadlines = [deadline for operation in OPERATIONS for deadline in operation.deadlines(state, status)]
     remaining = [time_until_second_refresh(state), *(deadline - observed.at for deadline in deadlines)]
     for now in {observed.at, observed.local_time or observed.at}:
         for certificate in status.certificates or ():

@@ -34,7 +34,10 @@ from etcd_operator.controllers.cluster.controller.polling import (
     progress_marker,
     schedule_polls,
 )
-from etcd_operator.controllers.cluster.execute.executor import AcceptedMutations, ClusterExecutor
+from etcd_operator.controllers.cluster.execute.executor import (
+    AcceptedMutations,
+    ClusterExecutor,
+)
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.auth import tracks_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
@@ -43,16 +46,15 @@ from etcd_operator.controllers.cluster.observe.observer import Observer, Respons
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
 from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE, summarize
-from etcd_operator.controllers.cluster.operations.common.steps import Operation, Outcome, Plan, Step
+from etcd_operator.controllers.cluster.operations.common.steps import Outcome, Plan, RecordBootstrap, Step
 from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
-from etcd_operator.controllers.cluster.operations.findings import collect_findings
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
 from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import Observation, Refusals
+from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
-from etcd_operator.controllers.cluster.status.report import build_cluster_status, has_changed
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest, binding_namespaces
@@ -416,7 +418,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             outcome = Outcome(plan=current.plan, error=problem)
         cluster = current.live.cluster
         current.memory.turn = self._fleet.turn(cluster)
-        status = build_cluster_status(current.state, collect_findings(current.state), outcome, current.memory.turn)
+        status = build_cluster_status(current.state, outcome, current.memory.turn)
         self._fleet.record(cluster, status)
         return status
 
@@ -430,7 +432,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _update_status(self, current: Evaluation) -> EtcdClusterStatus:
         """Write the status if it is outdated. Return it, even if it was not written."""
         memory, live = current.memory, current.live
-        if current.plan.operation is Operation.RECORD_BOOTSTRAP:
+        if any(isinstance(step, RecordBootstrap) for step in current.plan.steps):
             return live.cluster.status  # The step just wrote status.bootstrap. The next reconcile updates the rest.
         new = self._build_status(current)
         started_at = self._clock.monotonic()

@@ -30,6 +30,7 @@ class OperationName(StrEnum):
     DEFRAGMENTATION = "defragmentation"
     HIBERNATION = "hibernation"
     HEALING = "healing"
+    CERTIFICATES = "issuance of certificates"
     CLEANUP = "deletion of old data"
 
 
@@ -37,7 +38,7 @@ class Need(Enum):
     """What a gate can require of the cluster."""
 
     NOT_PAUSED = "`spec.paused` is false"
-    NOT_HIBERNATED = "the cluster is not hibernated"
+    RUNNING = "the cluster is not hibernated"
     NO_CORRUPTION = "no CORRUPT alarm is active"
     NO_FENCE = "no fence is active"
     NO_MAINTENANCE = "no member is being defragmented"
@@ -130,13 +131,13 @@ class Action(Enum):
             OperationName.MEMBERSHIP_CHANGE,
             OperationName.EXPANSION,
         ),
-        needs=(Need.NOT_PAUSED, Need.NOT_HIBERNATED, *_STABLE),
+        needs=(Need.NOT_PAUSED, Need.RUNNING, *_STABLE),
     )
     RESOLVE_NOSPACE = Gate(
         operation=OperationName.DEFRAGMENTATION,
         action="Defragment during a NOSPACE alarm, and disarm it",
         waits_for=(*_DATA_OPERATIONS, OperationName.RESTART),
-        needs=(Need.NOT_PAUSED, Need.NOT_HIBERNATED, *(need for need in _STABLE if need is not Need.READY)),
+        needs=(Need.NOT_PAUSED, Need.RUNNING, *(need for need in _STABLE if need is not Need.READY)),
         note="Other operations may need writes to finish. A restart comes first, because it may raise the quota.",
     )
     DELETE_OLD_DATA = Gate(
@@ -206,8 +207,8 @@ def _describe_unmet_need(state: ClusterState, need: Need, members: Sequence[Memb
     match need:
         case Need.NOT_PAUSED:
             return ["The cluster is paused."] if state.observed.cluster.spec.paused else []
-        case Need.NOT_HIBERNATED:
-            return ["The cluster is hibernated."] if state.desired.is_hibernated else []
+        case Need.RUNNING:
+            return ["The cluster is hibernated."] if state.desired.is_shut_down else []
         case Need.NO_CORRUPTION:
             return ["The CORRUPT alarm is active."] if membership.has_corruption_alarm else []
         case Need.NO_FENCE:

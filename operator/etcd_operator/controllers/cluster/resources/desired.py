@@ -173,8 +173,8 @@ class DesiredCluster:
         return self.recovery is not None and self.recovery.active
 
     @property
-    def is_hibernated(self) -> bool:
-        """Whether no pod may run because of a hibernation. The pods may still be stopping."""
+    def is_shut_down(self) -> bool:
+        """Whether no pod may run until the user asks for it, as in a hibernation. The pods may still be stopping."""
         return self.hibernation is not None and self.hibernation.phase == "Hibernated"
 
     @property
@@ -227,7 +227,7 @@ class DesiredCluster:
     @property
     def replicas(self) -> int:
         """The StatefulSet's replicas. They cover the highest ordinal, even while a lower member is being replaced."""
-        if self.stopped_for_restore or self.is_recovering or self.is_hibernated:
+        if self.stopped_for_restore or self.is_recovering or self.is_shut_down:
             return 0
         return max((self.names.ordinal(member) or 0 for member in self.members), default=-1) + 1
 

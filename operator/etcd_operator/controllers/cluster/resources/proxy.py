@@ -90,7 +90,7 @@ def proxy_deployment(desired: DesiredCluster, login: Login) -> Manifest | None:
     has no Deployment.
     """
     config = proxy_config_map(desired)
-    if config is None or desired.is_hibernated:
+    if config is None or desired.is_shut_down:
         return None
     metadata = {
         "labels": helper_labels(desired.names.name, "proxy"),

@@ -40,8 +40,10 @@ Role = Literal["Voter", "Learner"]
 #: How long a running member must be unready before it counts as down. This avoids false reports of quorum loss: with
 #: too little CPU, all members can miss a probe together (observed for 2.3 s), or an election can outlast our timeout.
 UNREADY_GRACE_PERIOD = timedelta(seconds=5)
-#: How long the pod of the last defragmented member may take to pass its readiness probe again.
-READINESS_PROBE_DELAY = timedelta(seconds=30)
+
+
+#: After this time, a member that is still in maintenance makes the cluster Degraded.
+SLOW_MAINTENANCE = timedelta(minutes=10)
 
 
 #: How far a member's applied index may lag behind the leader's index. etcd accepts a learner at 90% of the index,
@@ -121,6 +123,12 @@ class MemberState:
     def is_in_maintenance(self) -> bool:
         """Whether it does not respond because of its maintenance. It is neither healthy nor down."""
         return self.maintenance is not None and not self.healthy
+
+    def is_maintenance_slow(self, now: datetime) -> bool:
+        """Whether it still does not respond, although its maintenance should have ended."""
+        return (
+            not self.healthy and self.maintenance is not None and now >= self.maintenance.started_at + SLOW_MAINTENANCE
+        )
 
     def has_problem(self, *reasons: Reason) -> bool:
         return self.problem is not None and self.problem.reason in reasons

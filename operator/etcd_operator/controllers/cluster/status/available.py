@@ -7,11 +7,20 @@ restore in which all members stop and then start with the restored data.
 from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
+from etcd_operator.controllers.cluster.operations.gates import OperationName
+from etcd_operator.controllers.cluster.operations.membership.data_loss import (
+    describe_memory_data_loss,
+    members_without_data,
+)
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import describe_lost_writes, quorum_loss_advice
+from etcd_operator.controllers.cluster.operations.restore.progress import cutover_delay_message, is_in_cutover
+from etcd_operator.controllers.cluster.operations.rollout.restart import is_restarting
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import migration_fences, stale_fences
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
+from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState, find_condition
 from etcd_operator.core.problem import sentences
 
@@ -25,31 +34,31 @@ _FENCED_MESSAGE = (
 )
 
 
-def available_condition(state: ClusterState, findings: Findings) -> ConditionState:
+def available_condition(state: ClusterState, reports: Reports) -> ConditionState:
     members = state.membership
     responding = f"{members.responding_count} of {len(members.members)} members respond."
     if state.problems and not state.initialized:
         return _unavailable(Reason.INVALID_SPEC, "The cluster is not created until the spec is corrected.")
-    if findings.hibernation and members.quorum is not Quorum.HEALTHY:
-        return _unavailable(findings.hibernation.reason, findings.hibernation.message)
+    if (outage := reports.first(ReportKind.OUTAGE)) and members.quorum is not Quorum.HEALTHY:
+        return _unavailable(outage.reason, outage.message)
     if not state.desired.bootstrapped:
         return _unavailable(Reason.BOOTSTRAPPING, responding, "Clients get access when all members have joined.")
     if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
         return _closed_to_clients(state)
     if members.quorum is Quorum.HEALTHY and (missing := _describe_missing_access(state)):
         return _unavailable(Reason.CLIENT_ACCESS_MISSING if state.published else Reason.CREATING_CLIENT_ACCESS, missing)
-    if findings.is_in_cutover:
+    if is_in_cutover(state):
         reason = Reason.RESTORING if state.published else Reason.STARTING
-        return _unavailable(reason, findings.cutover_delay or CUTOVER_MESSAGE)
+        return _unavailable(reason, cutover_delay_message(state) or CUTOVER_MESSAGE)
     if is_starting(state):
         return _unavailable(Reason.STARTING, "The members are starting on retained volumes.", responding)
     match members.quorum:
         case Quorum.HEALTHY:
-            return _with_quorum(state, findings)
+            return _with_quorum(state, reports)
         case Quorum.LOST:
-            return _without_quorum(state, findings)
+            return _without_quorum(state)
         case Quorum.UNKNOWN if all(member.is_in_maintenance for member in members.members):
-            return _unavailable(Reason.DEFRAGMENTING, members.unhealthy_message)
+            return _unavailable(members.members[0].unhealthy_reason, members.unhealthy_message)
         case Quorum.UNKNOWN:
             reason = Reason.QUORUM_UNKNOWN if members.responding_count else Reason.MEMBERS_UNREACHABLE
             message = f"The operator cannot determine whether clients can write. {members.unhealthy_message}"
@@ -73,9 +82,10 @@ def _closed_to_clients(state: ClusterState) -> ConditionState:
     return _unavailable(reason, message, remedy)
 
 
-def _with_quorum(state: ClusterState, findings: Findings) -> ConditionState:
-    if findings.corruption_alarm:
-        return _unavailable(Reason.CORRUPTION_ALARM, findings.corruption_alarm)
+def _with_quorum(state: ClusterState, reports: Reports) -> ConditionState:
+    alarm = reports.first(ReportKind.WRITES_REJECTED)
+    if alarm and state.membership.has_corruption_alarm:
+        return _unavailable(alarm.reason, alarm.message)
     if migration_fences(state):
         return _unavailable(Reason.FENCED, _FENCED_MESSAGE)
     if stale_fences(state):
@@ -84,8 +94,8 @@ def _with_quorum(state: ClusterState, findings: Findings) -> ConditionState:
             "cluster rejects writes until the operator disarms the alarm."
         )
         return _unavailable(Reason.RESTORING if state.published else Reason.STARTING, message)
-    if findings.nospace_alarm:
-        return _unavailable(Reason.NO_SPACE_ALARM, findings.nospace_alarm)
+    if alarm:
+        return _unavailable(alarm.reason, alarm.message)
     members = state.membership
     leader = f"The leader is {members.leader.name}." if members.leader else "A leader election is in progress."
     message = f"{len(members.healthy)} of {members.voter_count} voters are healthy. {leader}"
@@ -95,24 +105,25 @@ def _with_quorum(state: ClusterState, findings: Findings) -> ConditionState:
     return ConditionState("Available", "True", Reason.QUORUM_HEALTHY, message)
 
 
-def _without_quorum(state: ClusterState, findings: Findings) -> ConditionState:
-    if findings.memory_data_loss:
-        reason = Reason.DATA_LOST if findings.is_all_data_lost else Reason.QUORUM_LOST
-        return _unavailable(reason, findings.memory_data_loss)
-    if findings.active_recovery:
-        return _unavailable(Reason.QUORUM_LOST, findings.active_recovery)
-    members = state.membership
-    if _is_only_member_restarting(state, findings):
+def _without_quorum(state: ClusterState) -> ConditionState:
+    members, recovery = state.membership, state.desired.recovery
+    if loss := describe_memory_data_loss(state):
+        is_all_data_lost = len(members_without_data(state)) == len(members.voters)
+        return _unavailable(Reason.DATA_LOST if is_all_data_lost else Reason.QUORUM_LOST, loss)
+    if recovery and state.is_active(OperationName.RECOVERY):
+        message = f"Recovering the cluster from member {recovery.member}."
+        return _unavailable(Reason.QUORUM_LOST, message, describe_lost_writes(recovery))
+    if _is_only_member_restarting(state):
         message = "The only member is restarting as planned. Requests fail until it is back."
         return _unavailable(Reason.QUORUM_LOST, message)
     message = f"The quorum is lost. Writes require {members.quorum_size} of {members.voter_count} voters."
-    return _unavailable(Reason.QUORUM_LOST, message, members.unhealthy_message, findings.quorum_loss_advice)
+    return _unavailable(Reason.QUORUM_LOST, message, members.unhealthy_message, quorum_loss_advice(state))
 
 
-def _is_only_member_restarting(state: ClusterState, findings: Findings) -> bool:
+def _is_only_member_restarting(state: ClusterState) -> bool:
     """Whether a planned restart of the only member explains the outage. The time limit also covers a missing pod."""
     members = state.membership.members
-    if len(members) != 1 or not is_outage_planned(state, findings, members[0]):
+    if len(members) != 1 or not is_outage_planned(state, members[0]):
         return False
     previous = find_condition(state.observed.cluster.status.conditions, "Available")
     if previous is None or previous.status != "False":
@@ -120,11 +131,11 @@ def _is_only_member_restarting(state: ClusterState, findings: Findings) -> bool:
     return state.observed.at - previous.last_transition_time < MEMBER_STARTUP_GRACE_PERIOD
 
 
-def is_outage_planned(state: ClusterState, findings: Findings, member: MemberState) -> bool:
-    """Whether the member is unavailable because of a defragmentation or a rolling restart, and not for too long."""
+def is_outage_planned(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member is unavailable because of its maintenance or a rolling restart, and not for too long."""
     if member.is_in_maintenance:
-        return not findings.members[member.name].slow_defragmentation
-    if not findings.members[member.name].is_restarting or member.problem or _is_reported_unhealthy(state, member):
+        return not member.is_maintenance_slow(state.observed.at)
+    if not is_restarting(state, member) or member.problem or _is_reported_unhealthy(state, member):
         return False
     pod = member.pod
     return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < MEMBER_STARTUP_GRACE_PERIOD

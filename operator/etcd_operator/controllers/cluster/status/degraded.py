@@ -1,40 +1,50 @@
 """Computes the Degraded condition, which reports problems that need attention even if clients are served."""
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
-from etcd_operator.controllers.cluster.resources.secrets import tls_sides
+from etcd_operator.controllers.cluster.operations.membership.data_loss import describe_data_at_risk
+from etcd_operator.controllers.cluster.operations.restore.progress import (
+    cutover_delay_message,
+    describe_unexpected_data,
+    is_in_cutover,
+    restore_refusal_message,
+)
+from etcd_operator.controllers.cluster.operations.rollout.revert import reverted_rollout
+from etcd_operator.controllers.cluster.operations.tls.ca_rotation import certificate_expiry_warning
+from etcd_operator.controllers.cluster.operations.tls.operation import report_unusable_ca
+from etcd_operator.controllers.cluster.operations.tls.requests import describe_request_problem, members_await_issuer
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.state.provided_ca import provided_ca_problems
 from etcd_operator.controllers.cluster.state.proxies import proxy_problem
-from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.controllers.cluster.status.available import CUTOVER_MESSAGE, is_outage_planned, is_starting
 from etcd_operator.controllers.cluster.status.progressing import first_member_problem
+from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import Problem, sentences
 
 
-def degraded_condition(state: ClusterState, findings: Findings, outcome: Outcome) -> ConditionState:
+def degraded_condition(state: ClusterState, reports: Reports, outcome: Outcome) -> ConditionState:
     """Report the most important problem.
 
     If etcd rejects the operator's requests, that comes first, because the operator cannot repair anything else.
     """
-    if findings.members_await_issuer and findings.certificate_request_problem and not findings.data_at_risk:
+    request_problem = describe_request_problem(state) if members_await_issuer(state) else None
+    if request_problem and not describe_data_at_risk(state):
         other = _degraded(
             Reason.CERTIFICATE_NOT_ISSUED,
             "No member can start without its certificates.",
-            findings.expiry_warning,
+            certificate_expiry_warning(state),
             outcome.rejection.message if outcome.rejection else None,
-            findings.certificate_request_problem,
+            request_problem,
         )
-    elif findings.hibernation:
-        other = _during_hibernation(state, findings, outcome.rejection, findings.hibernation)
+    elif outage := reports.first(ReportKind.OUTAGE):
+        other = _during_outage(state, reports, outcome.rejection) or _not_degraded(outage.reason, outage.message)
     elif state.desired.bootstrapped:
-        other = _after_bootstrap(state, findings, outcome.rejection)
+        other = _after_bootstrap(state, reports, outcome.rejection)
     else:
-        other = _before_bootstrap(state, findings, outcome.rejection)
+        other = _before_bootstrap(state, outcome.rejection)
     refusal = denied_read(state) or outcome.rejection
     if refusal is None or refusal.reason not in (Reason.ETCD_ACCESS_DENIED, Reason.ETCD_REQUEST_FAILING):
         return other
@@ -49,14 +59,14 @@ def _not_degraded(reason: str, message: str) -> ConditionState:
     return ConditionState("Degraded", "False", reason, message)
 
 
-def _before_bootstrap(state: ClusterState, findings: Findings, rejection: Problem | None) -> ConditionState:
+def _before_bootstrap(state: ClusterState, rejection: Problem | None) -> ConditionState:
     if problem := rejection or first_member_problem(state):
         return _degraded(problem.reason, problem.message)
     if state.desired.awaits_backup:
-        if findings.restore_rejection:
-            return _degraded(Reason.RESTORE_REJECTED, findings.restore_rejection)
-        if findings.unexpected_data:
-            return _degraded(Reason.UNEXPECTED_DATA, findings.unexpected_data)
+        if refusal := restore_refusal_message(state):
+            return _degraded(Reason.RESTORE_REJECTED, refusal)
+        if unexpected := describe_unexpected_data(state):
+            return _degraded(Reason.UNEXPECTED_DATA, unexpected)
         backup_problem = state.observed.backup_problem
         if backup_problem and not backup_problem.transient:
             return _degraded(Reason.BACKUP_UNAVAILABLE, backup_problem.message)
@@ -65,92 +75,55 @@ def _before_bootstrap(state: ClusterState, findings: Findings, rejection: Proble
     return _not_degraded(Reason.BOOTSTRAPPING, "The cluster is being created.")
 
 
-def _during_hibernation(
-    state: ClusterState, findings: Findings, rejection: Problem | None, hibernation: Problem
-) -> ConditionState:
-    """Report what keeps the pods from stopping or the members from resuming. A missing pod is not a problem."""
-    if findings.data_at_risk:
-        return _degraded(Reason.VOLUME_DELETED, findings.data_at_risk)
-    if problem := findings.hibernation_problem or rejection:
+def _during_outage(state: ClusterState, reports: Reports, rejection: Problem | None) -> ConditionState | None:
+    """Report what keeps the pods from stopping or the members from starting. A missing pod is not a problem."""
+    if at_risk := describe_data_at_risk(state):
+        return _degraded(Reason.VOLUME_DELETED, at_risk)
+    if problem := reports.first(ReportKind.OUTAGE_PROBLEM) or rejection:
         return _degraded(problem.reason, problem.message)
-    if not state.desired.is_hibernated and (problem := first_member_problem(state)):
+    if not state.desired.is_shut_down and (problem := first_member_problem(state)):
         return _degraded(problem.reason, problem.message)
-    if findings.certificate_request_problem:
-        return _degraded(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem)
-    return _check_cas(state, findings) or _not_degraded(hibernation.reason, hibernation.message)
+    if request_problem := describe_request_problem(state):
+        return _degraded(Reason.CERTIFICATE_NOT_ISSUED, request_problem)
+    report = report_unusable_ca(state)
+    return _degraded(report.reason, report.message) if report else None
 
 
-def _after_bootstrap(state: ClusterState, findings: Findings, rejection: Problem | None) -> ConditionState:
-    if rejection and (findings.is_in_cutover or is_starting(state)):
+def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem | None) -> ConditionState:
+    if rejection and (is_in_cutover(state) or is_starting(state)):
         return _degraded(rejection.reason, rejection.message)
-    if findings.cutover_delay:
-        return _degraded(Reason.RESTORING, findings.cutover_delay)
-    if findings.is_in_cutover:
+    if delay := cutover_delay_message(state):
+        return _degraded(Reason.RESTORING, delay)
+    if is_in_cutover(state):
         return _not_degraded(Reason.RESTORING, CUTOVER_MESSAGE)
     if is_starting(state) and not first_member_problem(state):
         return _not_degraded(Reason.STARTING, "The members are starting.")
-    if findings.data_at_risk:
-        return _degraded(Reason.VOLUME_DELETED, findings.data_at_risk)
-    if certificates := _check_certificates(state, findings):
-        return certificates
-    if findings.corruption_alarm:
-        return _degraded(Reason.CORRUPTION_ALARM, findings.corruption_alarm)
-    if findings.nospace_alarm:
-        return _degraded(Reason.NO_SPACE_ALARM, findings.nospace_alarm)
+    if report := reports.first(ReportKind.URGENT) or reports.first(ReportKind.WRITES_REJECTED):
+        return _degraded(report.reason, report.message)
     members = state.membership
-    if unhealthy := [member for member in members.unhealthy if not is_outage_planned(state, findings, member)]:
-        return _degraded(Reason.MEMBERS_UNHEALTHY, *(_describe_unhealthy(findings, member) for member in unhealthy))
-    if problem := rejection or findings.reverted_rollout:
+    if unhealthy := [member for member in members.unhealthy if not is_outage_planned(state, member)]:
+        return _degraded(Reason.MEMBERS_UNHEALTHY, *(_describe_unhealthy(reports, member) for member in unhealthy))
+    if problem := rejection or reverted_rollout(state) or reports.first(ReportKind.NEEDS_ATTENTION):
         return _degraded(problem.reason, problem.message)
-    if findings.unexpected_data:
-        return _degraded(Reason.UNEXPECTED_DATA, findings.unexpected_data)
-    if findings.certificate_request_problem:
-        effect = "The existing certificates stay in use."
-        return _degraded(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem, effect)
-    if findings.stalled_rotation:
-        return _degraded(Reason.CA_ROTATION_STALLED, findings.stalled_rotation)
     size = state.observed.cluster.spec.members
     if members.voter_count % 2 == 0 and members.voter_count < size and members.list is not None:
         message = f"Only {members.voter_count} of {size} members are voters until the membership change is complete."
         return _degraded(Reason.MEMBERS_INCOMPLETE, message)
-    if any(member.is_in_maintenance for member in members.unhealthy):
-        return _not_degraded(Reason.DEFRAGMENTING, members.unhealthy_message)
+    if busy := [member for member in members.unhealthy if member.is_in_maintenance]:
+        return _not_degraded(busy[0].unhealthy_reason, members.unhealthy_message)
     if restarting := [member.name for member in members.unhealthy]:
         return _not_degraded(Reason.RESTARTING_MEMBERS, f"A planned restart of {', '.join(restarting)} is in progress.")
     if proxies := proxy_problem(state):
         return _degraded(Reason.PROXIES_UNHEALTHY, proxies)
-    if findings.cleanup_problem:
-        return _degraded(Reason.CLEANUP_FAILING, findings.cleanup_problem)
-    return _healthy(state, findings)
+    if report := reports.first(ReportKind.MINOR):
+        return _degraded(report.reason, report.message)
+    return _healthy(state, reports)
 
 
-def _check_certificates(state: ClusterState, findings: Findings) -> ConditionState | None:
-    if cas := _check_cas(state, findings):
-        return cas
-    if findings.expiry_warning:
-        causes = (findings.certificate_request_problem, findings.stalled_rotation)
-        return _degraded(Reason.CERTIFICATE_EXPIRING, findings.expiry_warning, *causes)
-    return None
-
-
-def _check_cas(state: ClusterState, findings: Findings) -> ConditionState | None:
-    if findings.lost_ca_secrets:
-        return _degraded(
-            Reason.CA_SECRET_LOST,
-            *(f"The CA Secret {name} was deleted or replaced." for name in findings.lost_ca_secrets),
-            "The certificates are valid, but they cannot be renewed. Restore the Secret from a backup.",
-        )
-    if problems := provided_ca_problems(state.observed):
-        is_usable = all(signing_ca(state.observed, state.desired, side) for side in tls_sides(state.desired))
-        effect = "The members keep their current CA." if is_usable else "The current CA of the members has expired."
-        return _degraded(Reason.INVALID_CA, *problems, effect)
-    return None
-
-
-def _healthy(state: ClusterState, findings: Findings) -> ConditionState:
+def _healthy(state: ClusterState, reports: Reports) -> ConditionState:
     """Report a healthy cluster, with the most important warning if there is one."""
-    if findings.quota_warning:
-        return _not_degraded(Reason.QUOTA_NEARLY_FULL, findings.quota_warning)
+    if warning := reports.first(ReportKind.WARNING):
+        return _not_degraded(warning.reason, warning.message)
     if shared := _describe_shared_nodes(state):
         return _not_degraded(Reason.MEMBERS_COLOCATED, shared)
     if joining := [member.name for member in state.membership.members if not member.healthy]:
@@ -158,9 +131,9 @@ def _healthy(state: ClusterState, findings: Findings) -> ConditionState:
     return _not_degraded(Reason.ALL_HEALTHY, "All members are healthy.")
 
 
-def _describe_unhealthy(findings: Findings, member: MemberState) -> str:
-    details = findings.members[member.name]
-    return sentences(member.unhealthy_message, details.slow_defragmentation, details.healing)
+def _describe_unhealthy(reports: Reports, member: MemberState) -> str:
+    advice = (report.message for report in reports.about(member, ReportKind.MEMBER_ADVICE))
+    return sentences(member.unhealthy_message, *advice)
 
 
 def _describe_shared_nodes(state: ClusterState) -> str | None:

@@ -9,22 +9,29 @@ from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import ClusterPhase, OperatorRollout
+from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import find_operator_rollout, is_skipped
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, UP_TO_DATE, Turn, is_overdue, rollout_order
 from etcd_operator.controllers.cluster.state.preflight import Scope
+from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, ROLLOUT_ORDER, SKIP_ROLLOUT
 from etcd_operator.core.problem import sentences
 
 
 def evaluate_operator_rollout(
-    state: ClusterState, turn: Turn, phase: ClusterPhase, progressing: ConditionState, degraded: ConditionState
+    state: ClusterState,
+    reports: Reports,
+    turn: Turn,
+    phase: ClusterPhase,
+    progressing: ConditionState,
+    degraded: ConditionState,
 ) -> tuple[OperatorRollout | None, ConditionState]:
     """Return `status.operatorRollout` and the UpToDate condition."""
     cluster = state.observed.cluster
-    rollout = _unfinished_rollout(state, is_settled=_is_settled(state, phase, progressing, degraded))
+    rollout = _unfinished_rollout(state, is_settled=_is_settled(state, reports, phase, progressing, degraded))
     if rollout is None and state.preflight_problem is not None and state.is_blocked(Scope.EVERYTHING):
         return None, ConditionState(
             UP_TO_DATE, "Unknown", state.preflight_problem.reason, state.preflight_problem.message
@@ -38,8 +45,9 @@ def evaluate_operator_rollout(
             f"The pod restart for the operator upgrade is skipped. To allow it, remove the annotation {SKIP_ROLLOUT}."
         )
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_SKIPPED, message)
-    if state.desired.hibernation is not None or migration_fences(state):
-        end = "the cluster has resumed" if state.desired.hibernation else "the migration's fence is lifted"
+    outage = reports.first(ReportKind.OUTAGE)
+    if outage or migration_fences(state):
+        end = "the cluster has resumed" if outage else "the migration's fence is lifted"
         message = f"The pod restart for the operator upgrade waits until {end}. Other clusters do not wait for it."
         return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_DEFERRED, message)
     if rollout.started_at is None:
@@ -62,15 +70,15 @@ def _outdated(reason: Reason, *messages: str) -> ConditionState:
 
 
 def _is_settled(
-    state: ClusterState, phase: ClusterPhase, progressing: ConditionState, degraded: ConditionState
+    state: ClusterState, reports: Reports, phase: ClusterPhase, progressing: ConditionState, degraded: ConditionState
 ) -> bool:
     """Whether the cluster is healthy and has no work left, so that a started rollout counts as complete.
 
-    A request to hibernate keeps the cluster from becoming Ready. That must not delay the rollouts of other clusters.
+    A request that waits keeps the cluster from becoming Ready. That must not delay the rollouts of other clusters.
     """
-    if state.desired.is_hibernated:
+    if state.desired.is_shut_down:
         return True
-    if progressing.reason in (Reason.HIBERNATION_BLOCKED, Reason.HIBERNATION_PENDING):
+    if (waiting := reports.first(ReportKind.WAITING)) and progressing.reason == waiting.reason:
         return degraded.status != "True"
     return phase == "Ready" and progressing.reason == Reason.RECONCILED
 

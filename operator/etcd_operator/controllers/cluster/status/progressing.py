@@ -3,44 +3,57 @@
 from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.operation import Report, ReportKind
 from etcd_operator.controllers.cluster.operations.common.steps import (
     Annotate,
     CommitDatabase,
     Delete,
-    Operation,
     Outcome,
     Plan,
     Step,
 )
+from etcd_operator.controllers.cluster.operations.downgrade.rules import describe_downgrade_preparation
+from etcd_operator.controllers.cluster.operations.gates import OperationName
+from etcd_operator.controllers.cluster.operations.membership.changes import describe_membership_change
+from etcd_operator.controllers.cluster.operations.recovery.force_new_cluster import (
+    describe_ignored_force_from,
+    recovery_rejection_reason,
+)
+from etcd_operator.controllers.cluster.operations.restore.progress import restore_refusal_message
+from etcd_operator.controllers.cluster.operations.rollout.restart import describe_restart_cause
+from etcd_operator.controllers.cluster.operations.rollout.revert import reverted_rollout
+from etcd_operator.controllers.cluster.operations.tls.requests import describe_request_problem, members_await_issuer
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem
 from etcd_operator.controllers.cluster.state.clients import client_problems
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.upgrade import storage_version_wait_message
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod_creation
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
-from etcd_operator.controllers.cluster.state.fence import migration_fences
+from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import Problem, sentences
 
 
-def progressing_condition(state: ClusterState, findings: Findings, outcome: Outcome) -> ConditionState:
+def progressing_condition(state: ClusterState, reports: Reports, outcome: Outcome) -> ConditionState:
     """Return the result of the first check that applies.
 
     A rejected write that does not block the current operation is only appended to the message. It must not change the
     condition's reason, because `operations.rollout` reads the reason to recognize a rolling restart.
     """
     condition = (
-        _check_preconditions(state, findings, outcome)
-        or _check_hibernation(findings)
-        or _check_data_operations(findings, outcome.plan)
-        or _check_members(state, findings)
-        or _check_active_operation(state, findings, outcome.plan)
-        or _check_unapplied_changes(state, findings)
+        _check_preconditions(state, outcome)
+        or _from_report(reports.first(ReportKind.OUTAGE))
+        or _check_data_operations(state, outcome.plan)
+        or _check_members(state)
+        or _from_report(reports.first(ReportKind.FAILED))
+        or _check_active_operation(state, reports, outcome.plan)
+        or _check_unapplied_changes(state, reports)
     )
     rejection = outcome.rejection
     if rejection is None:
-        return condition or _stopped(Reason.RECONCILED, "The cluster matches its spec.", findings.ignored_force_from)
+        return condition or _stopped(
+            Reason.RECONCILED, "The cluster matches its spec.", describe_ignored_force_from(state)
+        )
     if condition is None:
         return _stopped(rejection.reason, rejection.message)
     return replace(condition, message=sentences(condition.message, rejection.message))
@@ -54,92 +67,79 @@ def _stopped(reason: str, *messages: str | None) -> ConditionState:
     return ConditionState("Progressing", "False", reason, sentences(*messages))
 
 
-def _check_preconditions(state: ClusterState, findings: Findings, outcome: Outcome) -> ConditionState | None:
+def _check_preconditions(state: ClusterState, outcome: Outcome) -> ConditionState | None:
     if state.observed.cluster.spec.paused:
         return _stopped(Reason.PAUSED, "The operator makes no changes because spec.paused is true.")
     if state.proof.conflicts:
         return _stopped(Reason.CONFLICTING_RECORDS, *state.proof.conflicts)
     if state.problems:
-        has_members = outcome.plan.operation is not Operation.INVALID_SPEC
-        effect = "The members keep their settings until the spec is corrected." if has_members else ""
-        return _stopped(Reason.INVALID_SPEC, *state.problems, effect, findings.membership_change)
+        effect = "The members keep their settings until the spec is corrected." if state.initialized else ""
+        return _stopped(Reason.INVALID_SPEC, *state.problems, effect, describe_membership_change(state))
     if rejected := state.version_problem:
         return _stopped(rejected.reason, rejected.message, "The members keep their current version.")
-    if findings.members_await_issuer and findings.certificate_request_problem and not outcome.rejection:
-        return _stopped(Reason.CERTIFICATE_NOT_ISSUED, findings.certificate_request_problem)
+    if not outcome.rejection and members_await_issuer(state) and (problem := describe_request_problem(state)):
+        return _stopped(Reason.CERTIFICATE_NOT_ISSUED, problem)
     return _stopped(outcome.error.reason, outcome.error.message) if outcome.error else None
 
 
-def _check_hibernation(findings: Findings) -> ConditionState | None:
-    if findings.hibernation is None:
+def _from_report(report: Report | None) -> ConditionState | None:
+    if report is None:
         return None
-    report = _stopped if findings.hibernation.reason == Reason.HIBERNATED else _progressing
-    return report(findings.hibernation.reason, findings.hibernation.message)
+    return (_progressing if report.transient else _stopped)(report.reason, report.message)
 
 
-def _check_data_operations(findings: Findings, plan: Plan) -> ConditionState | None:
+def _check_data_operations(state: ClusterState, plan: Plan) -> ConditionState | None:
     """Report a restore or a quorum recovery that is in progress or was rejected."""
-    if findings.restore_rejection:
-        return _stopped(Reason.RESTORE_REJECTED, findings.restore_rejection)
-    if plan.operation is Operation.RESTORE:
+    if refusal := restore_refusal_message(state):
+        return _stopped(Reason.RESTORE_REJECTED, refusal)
+    if plan.operation is OperationName.RESTORE:
         return _progressing(Reason.RESTORING, _describe_plan(plan))
-    if findings.recovery_rejection:
-        return _stopped(Reason.RECOVERY_REJECTED, findings.recovery_rejection)
-    if plan.operation is Operation.QUORUM_RECOVERY or findings.active_recovery:
+    if refusal := recovery_rejection_reason(state):
+        return _stopped(Reason.RECOVERY_REJECTED, refusal)
+    if plan.operation is OperationName.RECOVERY or state.is_active(OperationName.RECOVERY):
         return _progressing(Reason.RECOVERING_QUORUM, _describe_plan(plan) or "The recovered member is starting.")
     return None
 
 
-def _check_members(state: ClusterState, findings: Findings) -> ConditionState | None:
+def _check_members(state: ClusterState) -> ConditionState | None:
     """Report an error from Kubernetes or etcd that waiting does not resolve."""
     if denial := denied_read(state):
         return _stopped(denial.reason, denial.message)
     if state.version_mismatch:
-        effect = "No other member is restarted with this image." if findings.rolling_restart else ""
+        effect = "No other member is restarted with this image." if state.is_active(OperationName.RESTART) else ""
         return _stopped(Reason.VERSION_MISMATCH, state.version_mismatch, effect)
     problem = first_member_problem(state)
-    is_being_fixed = problem is not None and problem.reason == Reason.DISK_FULL and bool(findings.expansion)
-    if problem and not findings.membership_change and not is_being_fixed:
-        effect = "No other member is restarted until this one recovers." if findings.rolling_restart else ""
-        return _stopped(problem.reason, problem.message, effect)
-    return _stopped(Reason.VOLUME_EXPANSION_FAILED, findings.expansion_problem) if findings.expansion_problem else None
+    if problem is None or state.is_active(OperationName.MEMBERSHIP_CHANGE):
+        return None
+    if problem.reason == Reason.DISK_FULL and state.is_active(OperationName.EXPANSION):
+        return None
+    effect = "No other member is restarted until this one recovers." if state.is_active(OperationName.RESTART) else ""
+    return _stopped(problem.reason, problem.message, effect)
 
 
-def _check_active_operation(state: ClusterState, findings: Findings, plan: Plan) -> ConditionState | None:
-    if (blocker := findings.hibernation_blocker) and not blocker.transient and migration_fences(state):
-        return _stopped(blocker.reason, blocker.message)  # No member restarts while a migration blocks writes.
+def _check_active_operation(state: ClusterState, reports: Reports, plan: Plan) -> ConditionState | None:
     if not plan.waiting and all(isinstance(step, CommitDatabase) for step in plan.steps):
         return None  # The plan is empty, or only checks whether database space was freed externally.
-    if findings.expansion:
-        return _progressing(Reason.EXPANDING_VOLUMES, findings.expansion)
-    if findings.membership_change and findings.rolling_restart and state.desired.in_memory:
+    report = reports.first(ReportKind.IN_PROGRESS)
+    if report is None:
+        reason = Reason.RECONCILING if state.desired.bootstrapped else Reason.BOOTSTRAPPING
+        return _progressing(reason, _describe_plan(plan))
+    if report.reason == Reason.CHANGING_MEMBERS and state.desired.in_memory and state.is_active(OperationName.RESTART):
         method = "In-memory members are replaced one by one instead of being restarted."
-        return _progressing(Reason.CHANGING_MEMBERS, findings.membership_change, findings.restart_cause, method)
-    if findings.membership_change:
-        return _progressing(Reason.CHANGING_MEMBERS, findings.membership_change)
-    if findings.rolling_restart:
-        return _progressing(Reason.RESTARTING_MEMBERS, findings.rolling_restart)
-    if findings.downgrade_preparation:
-        return _progressing(Reason.PREPARING_DOWNGRADE, findings.downgrade_preparation)
-    if findings.ca_rotation:
-        return _progressing(Reason.ROTATING_CA, findings.ca_rotation)
-    if (run := findings.defragmentation.run) and run.phase == "Running":
-        return _progressing(Reason.DEFRAGMENTING, run.message)
-    reason = Reason.RECONCILING if state.desired.bootstrapped else Reason.BOOTSTRAPPING
-    return _progressing(reason, _describe_plan(plan))
+        return _progressing(report.reason, report.message, describe_restart_cause(state), method)
+    return _progressing(report.reason, report.message)
 
 
-def _check_unapplied_changes(state: ClusterState, findings: Findings) -> ConditionState | None:
-    if reverted := findings.reverted_rollout:
+def _check_unapplied_changes(state: ClusterState, reports: Reports) -> ConditionState | None:
+    if reverted := reverted_rollout(state):
         return _stopped(reverted.reason, reverted.message)
     if state.pending:
         advice = "The members keep their current settings. To cancel the change, revert the fields."
-        return _stopped(Reason.CHANGE_PENDING, *pending_changes(state, findings), advice)
+        return _stopped(Reason.CHANGE_PENDING, *pending_changes(state, reports), advice)
     if problem := access_control_problem(state):
         return _stopped(Reason.ACCESS_CONTROL_BLOCKED, problem)
-    if blocker := findings.hibernation_blocker:
-        report = _progressing if blocker.transient else _stopped
-        return report(blocker.reason, blocker.message)
+    if waiting := _from_report(reports.first(ReportKind.WAITING)):
+        return waiting
     problem = client_problems(state)
     return _stopped(Reason.CLIENT_SECRET_SYNC_FAILED, problem) if problem else None
 
@@ -159,36 +159,21 @@ def _describe_step(step: Step) -> tuple[str, ...]:
             return (step.reason,)
 
 
-def pending_changes(state: ClusterState, findings: Findings) -> tuple[str, ...]:
+def pending_changes(state: ClusterState, reports: Reports) -> tuple[str, ...]:
     """Describe each pending spec change and what it waits for."""
-    if state.desired.is_hibernated:
-        return _changes_after_resume(state, findings)
-    messages = []
-    if findings.hibernation_blocker:
-        messages.append(f"spec.hibernation: {findings.hibernation_blocker.message}")
-    if expansion := findings.expansion_problem or findings.expansion:
-        messages.append(f"spec.storage.size: {sentences(expansion)}")
+    messages = [f"{field}: {sentences(report.message)}" for field, report in sorted(reports.by_field().items())]
     if restart_paths := [path for path in state.pending if path != "spec.members"]:
-        messages.append(f"{', '.join(restart_paths)}: {_describe_pending_restart(state, findings)}")
+        messages.append(f"{', '.join(restart_paths)}: {_describe_pending_restart(state)}")
     return tuple(messages)
 
 
-def _changes_after_resume(state: ClusterState, findings: Findings) -> tuple[str, ...]:
-    paths = set(state.pending)
-    if state.observed.cluster.spec.members != len(state.desired.members):
-        paths.add("spec.members")
-    if findings.expansion or findings.expansion_problem:
-        paths.add("spec.storage.size")
-    return (f"{', '.join(sorted(paths))}: The change is applied after the cluster resumes.",) if paths else ()
-
-
-def _describe_pending_restart(state: ClusterState, findings: Findings) -> str:
+def _describe_pending_restart(state: ClusterState) -> str:
     if state.version_problem:
         return state.version_problem.message
-    if problem := state.version_mismatch or sentences(*state.problems) or findings.downgrade_preparation:
+    if problem := state.version_mismatch or sentences(*state.problems) or describe_downgrade_preparation(state):
         return problem
     wait_message = storage_version_wait_message(state.observed, state.desired, state.observed.cluster.spec)
-    if wait_message and not findings.rolling_restart:
+    if wait_message and not state.is_active(OperationName.RESTART):
         return wait_message
     if state.desired.reverted:
         return "The rollout is stopped, because a new pod was not created."

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import ClusterPhase
+from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY
 from etcd_operator.controllers.cluster.state.proxies import is_proxy_rolled_out
+from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import sentences
 
@@ -30,22 +31,24 @@ _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.DEFRAGMENTING: "Unavailable",
 }
 
-#: With fewer members, the defragmentation of one of them leaves no quorum.
-MIN_MEMBERS_FOR_ROUTINE_DEFRAGMENTATION = 3
 
 #: A phase, and the condition that explains it.
 Summary = tuple[ClusterPhase, ConditionState]
 
 
 def summarize_cluster(
-    state: ClusterState, available: ConditionState, progressing: ConditionState, degraded: ConditionState
+    state: ClusterState,
+    reports: Reports,
+    available: ConditionState,
+    progressing: ConditionState,
+    degraded: ConditionState,
 ) -> Summary:
     """Return the phase and the Ready condition, which has the reason and message of the most urgent condition."""
     phase: ClusterPhase
     if progressing.reason == Reason.RECOVERING_QUORUM:
         phase, cause = "Recovering", progressing
     elif available.status == "True":
-        phase, cause = _summarize_available(state, progressing, degraded)
+        phase, cause = _summarize_available(state, reports, progressing, degraded)
     else:
         phase, cause = _summarize_outage(available, progressing, degraded)
     if phase == "QuorumLost" and state.desired.is_recovering and _is_blocked(progressing):
@@ -79,7 +82,9 @@ def _summarize_outage(available: ConditionState, progressing: ConditionState, de
     return phase, progressing if progressing.reason == Reason.RESTORING else available
 
 
-def _summarize_available(state: ClusterState, progressing: ConditionState, degraded: ConditionState) -> Summary:
+def _summarize_available(
+    state: ClusterState, reports: Reports, progressing: ConditionState, degraded: ConditionState
+) -> Summary:
     if progressing.reason == Reason.PAUSED:
         return "Paused", progressing
     if progressing.reason == Reason.RESTORING:
@@ -99,29 +104,15 @@ def _summarize_available(state: ClusterState, progressing: ConditionState, degra
         phase = "Resuming"  # The proxies become ready after the members.
     # A Ready cluster stays Ready during routine work, such as renewing a certificate, unless its spec has changed.
     was_ready = previous.phase == "Ready" and previous.observed_generation == state.observed.cluster.metadata.generation
-    if was_ready and _is_routine_defragmentation(state, progressing):
-        note = "The cluster matches its spec. A defragmentation is in progress."
+    routine = reports.first(ReportKind.ROUTINE)
+    if was_ready and routine and progressing.reason in (routine.reason, Reason.RECONCILING, Reason.RECONCILED):
+        note = f"The cluster matches its spec. {routine.message}"
         return "Ready", ConditionState("Ready", "True", Reason.RECONCILED, note)
     if progressing.status == "True" and not (was_ready and progressing.reason == Reason.RECONCILING):
         return phase, progressing
     if message := _describe_unready_endpoints(state):
         return phase, ConditionState("Ready", "False", Reason.WAITING_FOR_ENDPOINTS, message)
     return "Ready", ConditionState("Ready", "True", Reason.RECONCILED, "The cluster is healthy and matches its spec.")
-
-
-def _is_routine_defragmentation(state: ClusterState, progressing: ConditionState) -> bool:
-    """Whether a defragmentation is running, or has just ended and left one pod unready, while a quorum remains."""
-    members = state.membership.members
-    if len(members) < MIN_MEMBERS_FOR_ROUTINE_DEFRAGMENTATION:
-        return False
-    if progressing.reason == Reason.DEFRAGMENTING:
-        return True
-    recorded = state.observed.cluster.status.defragmentation
-    if recorded is None or recorded.run is None or progressing.reason not in (Reason.RECONCILING, Reason.RECONCILED):
-        return False
-    finished_at = recorded.run.finished_at or state.observed.at  # The end may not be recorded yet.
-    unready = [member for member in members if not member.is_pod_ready]
-    return len(unready) == 1 and state.observed.at - finished_at < READINESS_PROBE_DELAY
 
 
 def _is_blocked(progressing: ConditionState) -> bool:

@@ -83,11 +83,11 @@ def test_healthy_cluster_is_in_steady_state(members: int, tls: dict[str, Any]) -
 def test_rule_order_is_pinned() -> None:
     """The order is a safety property. Read the comments in `order.py` before you change the expected order."""
     expected = Path(__file__).with_name("rule_order.txt").read_text().split()
-    assert [rule.__name__ for rule in RULES] == expected
+    assert [rule.name for rule in RULES] == expected
 
 
 def test_rules_are_unique() -> None:
-    assert len(set(RULES)) == len(RULES)
+    assert len({rule.name for rule in RULES}) == len(RULES)
 
 
 # --- blocking rules ---------------------------------------------------------------------------------------------------

@@ -145,7 +145,7 @@ def test_next_restart_waits_for_previous_member(why: str) -> None:
     observed = replace(observed, answers={**ahead, "a-1": late if why == "behind" else no_response()})
     plan = plan_for(observed)
     assert plan.steps == ()
-    assert plan.rule == "wait_for_restart"
+    assert plan.rule == "wait_for_operations"
     assert (
         "a-2 cannot restart yet. Member a-1 is catching up"
         if why == "behind"

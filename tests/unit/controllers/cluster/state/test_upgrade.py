@@ -144,7 +144,7 @@ def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
         describe_rolling_restart(make_state(observed)) or ""
     )
     late = applied_up_to(observed, desired.log_index, "a-0", "a-1")
-    assert (plan_for(late).rule, recorded_log_version(late)) == ("wait_for_restart", "3.5.35")
+    assert (plan_for(late).rule, recorded_log_version(late)) == ("wait_for_operations", "3.5.35")
     assert plan_for(late).waiting.endswith("a Raft snapshot, which the upgrade requires.")
     observed = apply_records(applied_up_to(late, desired.log_index, "a-2"))
     assert (make_state(observed).desired.spec.version, recorded_log_version(observed)) == ("3.6.16", None)

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from enum import Enum, auto
 from typing import Self
 
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side, ca_secret_name
@@ -444,21 +444,6 @@ class CheckApply(Step):
 Check = CheckDeletion | CheckReplacement | CheckApply
 
 
-class Operation(Enum):
-    """The operations that have their own events, conditions or poll interval."""
-
-    INVALID_SPEC = auto()
-    RECORD_BOOTSTRAP = auto()
-    RESTART_BOOTSTRAP = auto()
-    QUORUM_RECOVERY = auto()
-    RESTORE = auto()
-    DELETE_OLD_DATA = auto()
-    RETIRE_VOLUMES = auto()
-    AWAIT_MEMBERSHIP = auto()
-    REQUEST_CERTIFICATES = auto()
-    RETRY_POD_CREATION = auto()
-
-
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Plan:
     """The result of a rule.
@@ -473,7 +458,9 @@ class Plan:
     checks: tuple[Check, ...] = ()
     #: The rule's name, for logs and for tracking rejected writes. Code that must recognize a plan uses `operation`.
     rule: str = ""
-    operation: Operation | None = None
+    operation: OperationName | None = None
+    #: Whether the steps only ask Kubernetes to try again, which is no progress.
+    is_reminder: bool = False
     waiting: str = ""
 
     @classmethod

@@ -7,7 +7,7 @@ decides when a run must wait.
 """
 
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Literal
 
 from etcd_operator.api.cluster.defragmentation import (
@@ -20,20 +20,13 @@ from etcd_operator.controllers.cluster.operations.common.steps import EtcdStep, 
 from etcd_operator.controllers.cluster.operations.defragmentation import triggers
 from etcd_operator.controllers.cluster.operations.defragmentation.blockers import (
     describe_blocker,
-    has_unwatched_blocker,
 )
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests, move_leader
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import READINESS_PROBE_DELAY, MemberState, defragmenting_member
+from etcd_operator.controllers.cluster.state.members import MemberState, defragmenting_member
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
-
-#: After this time, a member that is still defragmenting makes the cluster Degraded.
-SLOW_DEFRAGMENTATION = timedelta(minutes=10)
-#: How often a defragmentation that has not started checks whether a transient blocker has ended.
-BLOCKER_POLL_INTERVAL = timedelta(seconds=5)
 
 _CAUSES: dict[Trigger, str] = {
     "UnusedSpace": "Much of the database file is unused.",
@@ -66,11 +59,6 @@ def defragment_next_member(state: ClusterState) -> Plan | None:
     if attempt != defragmenting_member(state.observed):
         return None
     return Plan.of(Defragment(member=attempt.name, via_member=attempt.name, attempt=attempt, reason=run.message))
-
-
-def wait_for_defragmentation(state: ClusterState) -> Plan | None:
-    run = running_defragmentation(state)
-    return Plan(waiting=run.message) if run else None
 
 
 def running_defragmentation(state: ClusterState) -> DefragmentationRun | None:
@@ -168,7 +156,7 @@ def _new_attempt(member: MemberState, now: datetime) -> DefragmentingMember:
 
 def _cancellation_cause(state: ClusterState, trigger: Trigger) -> str | None:
     cluster = state.observed.cluster
-    if blocker := check_need(state, Need.NOT_HIBERNATED):
+    if blocker := check_need(state, Need.RUNNING):
         return blocker.message
     if trigger == "Request":
         return None if triggers.requested_value(cluster) else "The annotation that requested it was removed."
@@ -185,33 +173,3 @@ def _finish(
 ) -> DefragmentationRun:
     update = {"phase": phase, "message": sentences(*messages), "finished_at": state.observed.at, "current_member": None}
     return run.model_copy(update=update)
-
-
-def describe_slow_defragmentation(state: ClusterState, member: MemberState) -> str | None:
-    """Return advice if the member has been defragmenting for unusually long, otherwise `None`."""
-    attempt = member.maintenance
-    if attempt is None or member.healthy or state.observed.at < attempt.started_at + SLOW_DEFRAGMENTATION:
-        return None
-    return (
-        f"The defragmentation started at {timestamp(attempt.started_at)} and is unusually slow. Check the member's "
-        f"disk. To abort the defragmentation, delete pod {member.name}. That keeps the data on a persistent volume, "
-        "but loses in-memory data."
-    )
-
-
-def defragmentation_deadlines(state: ClusterState, status: DefragmentationStatus | None) -> list[datetime]:
-    """Return when a defragmentation that is not running must be evaluated again. `status` is the current one."""
-    finished_at = status.run.finished_at if status and status.run else None
-    if finished_at and not all(member.is_pod_ready for member in state.membership.members):
-        return [finished_at + READINESS_PROBE_DELAY, *_start_deadlines(state, status)]
-    return _start_deadlines(state, status)
-
-
-def _start_deadlines(state: ClusterState, status: DefragmentationStatus | None) -> list[datetime]:
-    need = triggers.find_need(state, status) if status and status.waiting_for else None
-    due_at = triggers.due_time(state, need.trigger, need.not_before) if need else None
-    if due_at is None:
-        return []
-    if due_at > state.observed.at:
-        return [due_at]
-    return [due_at + BLOCKER_POLL_INTERVAL] if has_unwatched_blocker(state) else []

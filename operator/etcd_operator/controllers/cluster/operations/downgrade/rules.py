@@ -79,7 +79,3 @@ def describe_downgrade_preparation(state: ClusterState) -> str | None:
     summary = f"Preparing the downgrade from {state.desired.spec.version} to {version}."
     blocker = find_blocker(state, Action.ENABLE_DOWNGRADE)
     return sentences(summary, blocker.message if blocker else migration)
-
-
-def wait_for_downgrade(state: ClusterState) -> Plan | None:
-    return Plan.wait_if(describe_downgrade_preparation(state))

@@ -12,12 +12,9 @@ Hibernation sends no request to etcd. For the members, it is the same as a resta
 """
 
 from dataclasses import replace
-from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.shutdown import (
-    describe_pending_shutdown,
-    describe_stopping_pod,
     record_desired_state,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
@@ -30,11 +27,8 @@ from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import describe_lifting, migration_fences
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, list_names, sentences
 
-#: How long a pod may outlast its termination grace period before the status reports it.
-STOP_GRACE_PERIOD = timedelta(seconds=60)
 _FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
 #: The operations that restart members. No member restarts while the cluster has a fence.
 _OPERATIONS_STOPPED_BY_FENCE = (OperationName.CA_ROTATION, OperationName.DOWNGRADE, OperationName.RESTART)
@@ -60,7 +54,7 @@ def resume(state: ClusterState) -> Plan | None:
         return _record(state, resuming, "Starting the members because spec.hibernation is Disabled.")
     if state.membership.confirmed and not state.membership.unhealthy:
         return _record(state, None, "The members have resumed.")
-    if _lacks_data_for_quorum(state):
+    if lacks_data_for_quorum(state):
         return _record(state, None, "The cluster cannot resume, because too few members have their data.")
     if not record.started_at and observed.objects.replicas(observed.names):
         # The members may have waited for a certificate or for the operator. The grace period excludes that time.
@@ -73,7 +67,7 @@ def _record(state: ClusterState, hibernation: Hibernation | None, reason: str) -
 
 
 def _is_requested(state: ClusterState) -> bool:
-    return state.observed.cluster.spec.hibernation != "Disabled" and not state.desired.is_hibernated
+    return state.observed.cluster.spec.hibernation != "Disabled" and not state.desired.is_shut_down
 
 
 def hibernation_blocker(state: ClusterState) -> Problem | None:
@@ -145,49 +139,7 @@ def _describe_data_risk(state: ClusterState) -> str | None:
     return None
 
 
-def describe_hibernation(state: ClusterState) -> Problem | None:
-    """Return the reason Hibernating, Hibernated or Resuming with its message, or `None` in any other state."""
-    if state.desired.hibernation is None:
-        return None
-    if not state.desired.is_hibernated:
-        return Problem(reason=Reason.RESUMING, message="The members are starting after hibernation.")
-    if shutdown := _describe_shutdown(state):
-        return Problem(reason=Reason.HIBERNATING, message=f"The cluster is stopping for hibernation. {shutdown}")
-    data = "The volumes keep the data." if state.desired.bootstrapped else "It has not been bootstrapped yet."
-    spec = state.observed.cluster.spec
-    advice = "To resume, set spec.hibernation to Disabled" + (" and spec.paused to false." if spec.paused else ".")
-    return Problem(reason=Reason.HIBERNATED, message=f"The cluster is hibernated. {data} {advice}")
-
-
-def _pods(state: ClusterState) -> list[Pod]:
-    """Return the pods of members, proxies and helpers, except those whose containers have ended for good."""
-    objects = state.observed.objects
-    return [*objects.pods.values(), *(pod for pod in objects.other_pods.values() if not pod.is_finished)]
-
-
-def _describe_shutdown(state: ClusterState) -> str | None:
-    names, objects = state.desired.names, state.observed.objects
-    if objects.replicas(names) or names.proxy in objects.deployments:
-        return "Waiting for the operator to scale down the members and the proxies."
-    return describe_pending_shutdown(state, _pods(state)[:1])
-
-
-def hibernation_problem(state: ClusterState) -> Problem | None:
-    """Return the problem with a volume or a pod that needs attention while the cluster is hibernated, or `None`."""
-    if not state.desired.is_hibernated:
-        return None
-    if lost := _lost_volumes(state):
-        effect = "After the cluster has resumed, the operator replaces each member that has no data."
-        if _lacks_data_for_quorum(state):
-            effect = "The cluster will resume without a quorum. Then recover from a member or restore a backup."
-        return Problem(reason=Reason.VOLUME_DELETED, message=sentences(*lost, effect))
-    for pod in _pods(state):
-        if pod.deleted_at is not None and state.observed.at - pod.deleted_at >= STOP_GRACE_PERIOD:
-            return Problem(reason=Reason.POD_TERMINATING, message=describe_stopping_pod(state, pod))
-    return None
-
-
-def _lost_volumes(state: ClusterState) -> list[str]:
+def describe_lost_volumes(state: ClusterState) -> list[str]:
     """Describe each voter that is proven to have no data."""
     voters = state.membership.voters if state.desired.bootstrapped else ()
     return [
@@ -195,5 +147,6 @@ def _lost_volumes(state: ClusterState) -> list[str]:
     ]
 
 
-def _lacks_data_for_quorum(state: ClusterState) -> bool:
-    return state.membership.voter_count - len(_lost_volumes(state)) < state.membership.quorum_size
+def lacks_data_for_quorum(state: ClusterState) -> bool:
+    """Whether too few voters may still have their data to form a quorum."""
+    return state.membership.voter_count - len(describe_lost_volumes(state)) < state.membership.quorum_size

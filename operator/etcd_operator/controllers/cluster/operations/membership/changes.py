@@ -397,10 +397,6 @@ def promote_learners(state: ClusterState) -> Plan | None:
     return None
 
 
-def wait_for_membership(state: ClusterState) -> Plan | None:
-    return Plan.wait_if(describe_membership_change(state))
-
-
 def describe_membership_change(state: ClusterState) -> str | None:
     """Describe the membership change in progress, or return `None` if there is none."""
     if not is_changing_membership(state):

@@ -74,8 +74,7 @@ def is_recovery_canceled(state: ClusterState) -> bool:
 def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
     """Return the value of status.quorumLost. `lost` is whether this reconcile reports the quorum as lost.
 
-    The value stays until a quorum responds or the cluster hibernates. A request that predates the loss is recorded as
-    ignored.
+    The value stays until a quorum responds. A request that predates the loss is recorded as ignored.
     """
     reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
     request = state.observed.cluster.spec.recovery
@@ -83,7 +82,7 @@ def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
         return None
     if is_recovering_quorum(state) and recovery is not None:
         return reported_loss or QuorumLost(since=datetime.fromisoformat(recovery.quorum_lost_at))
-    if state.membership.quorum is Quorum.HEALTHY or state.desired.hibernation is not None:
+    if state.membership.quorum is Quorum.HEALTHY:
         return None
     if reported_loss is not None and not _is_resolved(state, reported_loss):
         return with_current_request(state, reported_loss)

@@ -144,7 +144,7 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         return failed
     if desired.restore is None or desired.restore.id != request.id:
         message = f"Waiting for EtcdCluster {desired.names.name} to start the request. Its status shows any delay."
-        if desired.is_hibernated:
+        if desired.is_shut_down:
             message = f"Waiting because EtcdCluster {desired.names.name} is hibernated."
         if state.observed.cluster.spec.paused:
             message = f"Waiting because spec.paused is true in EtcdCluster {desired.names.name}."

@@ -310,7 +310,3 @@ def pad_raft_log(state: ClusterState) -> Plan | None:
         f"log entries. A member takes one after every {UPGRADE_SNAPSHOT_ENTRIES} entries."
     )
     return Plan.of(FillLog(member=leader.name, entries=entries, via_member=leader.name, reason=reason))
-
-
-def wait_for_restart(state: ClusterState) -> Plan | None:
-    return Plan.wait_if(describe_rolling_restart(state))

@@ -171,10 +171,6 @@ def resize_volumes_of_missing_members(state: ClusterState) -> Plan | None:
     return Plan.if_any(steps)
 
 
-def wait_for_expansion(state: ClusterState) -> Plan | None:
-    return Plan.wait_if(describe_expansion(state))
-
-
 def describe_expansion(state: ClusterState) -> str | None:
     """Describe the progress of the volume expansion, or return `None` if there is none."""
     if not is_expanding(state):

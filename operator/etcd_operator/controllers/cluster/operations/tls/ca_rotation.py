@@ -295,10 +295,6 @@ def describe_ca_rotation(state: ClusterState) -> str | None:
     return None
 
 
-def wait_for_rotation(state: ClusterState) -> Plan | None:
-    return Plan.wait_if(describe_ca_rotation(state))
-
-
 def certificate_expiry_warning(state: ClusterState) -> str | None:
     """Return a warning about a CA or certificate whose renewal is overdue, or `None` if there is none.
 

@@ -270,7 +270,7 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
     reason = f"The StatefulSet has not created a pod for {', '.join(missing)}."
     step = Annotate.of(live, reason, annotations={n.SYNC_REQUESTED_AT: timestamp(state.observed.at)})
     wait_plan = wait_for_members(state) if state.desired.bootstrapped else wait_for_bootstrap(state)
-    return Plan(steps=(step,), waiting=wait_plan.waiting if wait_plan else "")
+    return Plan(steps=(step,), is_reminder=True, waiting=wait_plan.waiting if wait_plan else "")
 
 
 def _missing_since(state: ClusterState, live: KubeObject) -> datetime | None:

@@ -93,7 +93,7 @@ def _has_outdated_proxies(observed: Observation, desired: DesiredCluster) -> boo
     deployment = observed.objects.deployments.get(desired.names.proxy)
     if not desired.proxy.enabled or config is None or deployment is None or proxy_template_problems(desired.proxy):
         return False
-    if desired.is_hibernated:
+    if desired.is_shut_down:
         return False  # The Deployment is about to be deleted.
     revision = _proxy_revision(desired)
     if config.annotations.get(PROXY_REVISION) == revision or deployment.replicas != desired.proxy.replicas:

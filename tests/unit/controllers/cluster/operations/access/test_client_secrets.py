@@ -194,7 +194,7 @@ def test_unowned_secret_is_reported_without_blocking_other_clients() -> None:
 
 
 def test_client_rules_run_after_etcd_rules() -> None:
-    names = [rule.__name__ for rule in RULES]
+    names = [rule.name for rule in RULES]
     acting = [name for name in names if not name.startswith("wait_for")]
     of_clients = ["sync_client_secrets", "add_copies_finalizer", "sync_secret_copies", "remove_copies_finalizer"]
     assert [name for name in acting[acting.index("confirm_restore") :] if name in of_clients] == of_clients

@@ -1,23 +1,20 @@
 """When a defragmentation starts, waits and ends. The quota is 2Gi, and it is Saturday, 12:00 UTC."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
-    Defragment,
-    defragmentation_deadlines,
-    defragmentation_status,
-)
+from etcd_operator.controllers.cluster.operations.defragmentation.operation import DEFRAGMENTATION
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import Defragment, defragmentation_status
 from etcd_operator.controllers.cluster.state.observation import Observation, RequestResult
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.names import DEFRAGMENT
 from support.builders import NOW, annotated, down, make_state, observation, with_answer, with_pod, with_spec
 from support.plans import only_step, plan_for
-from support.status import progressing_condition, with_reported_status
+from support.status import progressing_condition, status_for, with_reported_status
 
 MI = 2**20
 CLOSED_WINDOW = {"window": {"schedule": "0 2 * * *"}}
@@ -47,6 +44,11 @@ def with_request(observed: Observation, value: str | None = "1") -> Observation:
 
 def status_of(observed: Observation) -> DefragmentationStatus:
     return defragmentation_status(make_state(observed))
+
+
+def deadlines(observed: Observation) -> list[datetime]:
+    state = make_state(observed)
+    return list(DEFRAGMENTATION.deadlines(state, status_for(state)))
 
 
 def started_by(observed: Observation) -> str | None:
@@ -111,7 +113,7 @@ def test_pause_between_runs(size: int, phase: str, duration_seconds: int, pause_
     started_at = NOW - timedelta(seconds=duration_seconds)
     run = {"phase": phase, "trigger": "Request", "startedAt": started_at, "finishedAt": NOW}
     observed, due_at = cluster(size, recorded={"run": run}), NOW + timedelta(seconds=pause_seconds)
-    assert defragmentation_deadlines(make_state(observed), status_of(observed)) == [due_at]
+    assert deadlines(observed) == [due_at]
     assert not started_by(replace(observed, at=due_at - timedelta(seconds=1)))
     assert started_by(replace(observed, at=due_at))
 
@@ -205,7 +207,7 @@ def test_cluster_stays_ready_briefly_while_the_last_pod_becomes_ready() -> None:
     run = {"phase": "Completed", "trigger": "Request", "startedAt": NOW, "finishedAt": NOW}
     observed = with_pod(with_reported_status(cluster(10, 10, recorded={"run": run})), "a-0", ready=False)
     assert with_reported_status(observed).cluster.status.phase == "Ready"
-    assert defragmentation_deadlines(make_state(observed), status_of(observed)) == [NOW + timedelta(seconds=30)]
+    assert deadlines(observed) == [NOW + timedelta(seconds=30)]
     assert with_reported_status(replace(observed, at=NOW + timedelta(minutes=1))).cluster.status.phase == "Updating"
 
 

@@ -118,7 +118,7 @@ def test_stateful_set_scales_after_config_files_are_written() -> None:
 def test_no_member_is_added_while_another_is_starting() -> None:
     observed = apply_plans(with_learners(with_spec(observation(), members=5), "a-3", "a-4"))
     plan = plan_for(with_spec(observed, members=7))
-    assert plan.rule == "wait_for_membership"
+    assert plan.rule == "wait_for_operations"
     assert "a-5 will be added" in plan.waiting
 
 

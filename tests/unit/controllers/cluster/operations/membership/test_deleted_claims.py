@@ -60,7 +60,7 @@ def condition(observed: Observation, type_: str) -> tuple[str, str]:
 def test_only_member_with_deleted_claim_is_not_restarted() -> None:
     observed = with_spec(with_deleted_claims(observation(members=1), "a-0"), options=OPTIONS)
     plan = plan_for(observed)
-    assert (plan.rule, plan.steps) == ("wait_for_restart", ())
+    assert (plan.rule, plan.steps) == ("wait_for_operations", ())
     assert "a-0 cannot restart yet. PersistentVolumeClaim data-a-0 was deleted, so its data is lost" in plan.waiting
 
 

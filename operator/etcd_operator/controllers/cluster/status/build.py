@@ -8,9 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
-from etcd_operator.api.cluster.recovery import RecoveryStatus
+from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import (
     DB_SIZE_TOLERANCE,
@@ -22,15 +20,21 @@ from etcd_operator.api.cluster.status import (
     MemberStatus,
 )
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.cluster.operations.common.findings import Findings
+from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
+from etcd_operator.controllers.cluster.operations.gates import OperationName
+from etcd_operator.controllers.cluster.operations.healing.grace_period import unhealthy_period
+from etcd_operator.controllers.cluster.operations.order import OPERATIONS
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import quorum_loss_status
+from etcd_operator.controllers.cluster.operations.restore.progress import build_restore_progress, reported_history
+from etcd_operator.controllers.cluster.operations.storage.cluster_id import claims_have_new_cluster_id
 from etcd_operator.controllers.cluster.operations.tls.ca_claims import ca_claims
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, describe_defragmenting_member
+from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.prefix_owners import prefix_owners
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.access_control import access_control_status
@@ -43,6 +47,7 @@ from etcd_operator.controllers.cluster.status.progressing import (
     pending_changes,
     progressing_condition,
 )
+from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.controllers.cluster.status.spec_warnings import spec_warning_condition
 from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.etcd.options import version_number
@@ -53,6 +58,11 @@ from etcd_operator.core.problem import sentences
 
 #: Member fields that change in steady state.
 VOLATILE_MEMBER_FIELDS = ("dbSize", "dbSizeInUse")
+
+
+#: The operations that Progressing still reports during a preflight problem that does not halt them.
+_CONTINUING_OPERATIONS = (OperationName.MEMBERSHIP_CHANGE, OperationName.RESTART, OperationName.CA_ROTATION)
+
 #: The problems of a member that do not depend on its data.
 _POD_START_REASONS = {
     Reason.POD_CREATION_FAILED,
@@ -65,26 +75,29 @@ _POD_START_REASONS = {
 }
 
 
-def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outcome, turn: Turn) -> EtcdClusterStatus:
+def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> EtcdClusterStatus:
     """Build the complete status. Unchanged conditions keep their transition times."""
     observed, desired, members = state.observed, state.desired, state.membership
-    available, progressing, degraded = _evaluate_conditions(state, findings, outcome)
-    phase, ready = summarize_cluster(state, available, progressing, degraded)
+    reports = Reports(state)
+    available, progressing, degraded = _evaluate_conditions(state, reports, outcome)
+    phase, ready = summarize_cluster(state, reports, available, progressing, degraded)
     warning = spec_warning_condition(state)
     if warning and phase == "Ready":
         ready = replace(ready, message="The cluster is healthy, but its spec has a warning. See condition SpecWarning.")
-    operator_rollout, up_to_date = evaluate_operator_rollout(state, turn, phase, progressing, degraded)
+    operator_rollout, up_to_date = evaluate_operator_rollout(state, reports, turn, phase, progressing, degraded)
     if operator_rollout and phase == "Ready":
         note = f"Its pods have not restarted for the operator upgrade yet ({up_to_date.reason})."
         ready = replace(ready, message=sentences(ready.message, note))
-    if findings.hibernation_blocker and findings.hibernation_blocker.message not in ready.message:
-        ready = replace(ready, message=sentences(ready.message, findings.hibernation_blocker.message))
+    if (waiting := reports.first(ReportKind.WAITING)) and waiting.message not in ready.message:
+        ready = replace(ready, message=sentences(ready.message, waiting.message))
     deletion = deletion_condition(state.observed)
     if deletion:
         ready = replace(ready, message=sentences(ready.message, deletion.message))
     leader = members.leader
     voters = members.voter_count
     external = external_member_urls(observed, desired.client_scheme, [member.name for member in members.members])
+    restore = build_restore_progress(state)
+    is_quorum_lost = available.reason == Reason.QUORUM_LOST
     new_status = EtcdClusterStatus(
         observed_generation=observed.cluster.metadata.generation,
         ready_members=len(members.healthy),
@@ -98,22 +111,18 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
         quorum=f"{len(members.healthy)}/{voters}",
         tolerated_failures=members.tolerated_failures,
         endpoints=_endpoints(state),
-        members=tuple(_member_status(state, member, findings, external.get(member.name)) for member in members.members),
+        members=tuple(_member_status(state, member, reports, external.get(member.name)) for member in members.members),
         certificates=_certificates(state) or None,
         ca_claims=ca_claims(state) or None,
-        client_ca_rotation=findings.client_ca_rotation,
         access_control=access_control_status(state),
         key_prefixes=prefix_owners(observed) or None,
-        pending_changes=pending_changes(state, findings),
+        pending_changes=pending_changes(state, reports),
         operator_rollout=operator_rollout,
         agent=_agent(state),
-        bootstrap=_bootstrap(state, findings),
-        defragmentation=None if findings.defragmentation == DefragmentationStatus() else findings.defragmentation,
-        resumed_at=_resumed_at(state, available),
-        quorum_lost=findings.new_quorum_loss if available.reason == Reason.QUORUM_LOST else findings.quorum_loss,
-        recovery=_recovery(state),
-        restore=_restore(state, findings.restore, outcome),
-        restore_history=findings.restore_history,
+        bootstrap=_bootstrap(state),
+        quorum_lost=None if reports.first(ReportKind.OUTAGE) else quorum_loss_status(state, lost=is_quorum_lost),
+        restore=_restore(state, restore, outcome),
+        restore_history=reported_history(state, restore),
         conditions=conditions(
             (ready, available, progressing, degraded, up_to_date, *filter(None, (warning, deletion))),
             observed.cluster.status.conditions,
@@ -121,14 +130,15 @@ def build_cluster_status(state: ClusterState, findings: Findings, outcome: Outco
             at=observed.at,
         ),
     )
-    return _keep_blocked_fields(state, new_status)
+    fields = {name: value for operation in OPERATIONS for name, value in operation.status_fields(state).items()}
+    return _keep_blocked_fields(state, new_status.model_copy(update=fields))
 
 
-def _evaluate_conditions(state: ClusterState, findings: Findings, outcome: Outcome) -> tuple[ConditionState, ...]:
+def _evaluate_conditions(state: ClusterState, reports: Reports, outcome: Outcome) -> tuple[ConditionState, ...]:
     """Return Available, Progressing and Degraded, including the preflight problem if there is one."""
-    available = available_condition(state, findings)
-    progressing = progressing_condition(state, findings, outcome)
-    degraded = degraded_condition(state, findings, outcome)
+    available = available_condition(state, reports)
+    progressing = progressing_condition(state, reports, outcome)
+    degraded = degraded_condition(state, reports, outcome)
     blocker = state.preflight_problem
     if blocker is None:
         return available, progressing, degraded
@@ -137,7 +147,7 @@ def _evaluate_conditions(state: ClusterState, findings: Findings, outcome: Outco
     never_started = is_halted and not has_run and state.membership.quorum is not Quorum.HEALTHY
     if never_started:
         available = ConditionState("Available", "False", blocker.reason, blocker.message)
-    if is_halted or not (findings.membership_change or findings.rolling_restart or findings.ca_rotation):
+    if is_halted or not any(map(state.is_active, _CONTINUING_OPERATIONS)):
         progressing = ConditionState("Progressing", "False", blocker.reason, blocker.message)
     if degraded.status == "True" and not never_started:
         degraded = replace(degraded, message=sentences(degraded.message, blocker.message))
@@ -159,13 +169,6 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
 def _agent(state: ClusterState) -> AgentStatus | None:
     image = state.observed.agent_image
     return AgentStatus(image=image, pull_secrets=state.observed.agent_pull_secrets) if image else None
-
-
-def _resumed_at(state: ClusterState, available: ConditionState) -> datetime | None:
-    previous = state.observed.cluster.status
-    if available.reason in HIBERNATION_REASONS:
-        return None
-    return state.observed.at if previous.is_down_for_hibernation else previous.resumed_at
 
 
 def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outcome) -> RestoreProgress | None:
@@ -203,16 +206,16 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
     return {**without_assignment(fields), "members": members}
 
 
-def _member_status(state: ClusterState, member: MemberState, findings: Findings, external: str | None) -> MemberStatus:
-    if state.desired.is_hibernated and member.pod is None:
+def _member_status(state: ClusterState, member: MemberState, reports: Reports, external: str | None) -> MemberStatus:
+    reason, message = member.unhealthy_reason, member.unhealthy_message
+    for note in reports.about(member, ReportKind.MEMBER_STATE):
+        reason, message = note.reason, note.message
+    if state.desired.is_shut_down and member.pod is None:
         member_id = state.desired.member_record(member.name).member_id
-        return MemberStatus(name=member.name, id=member_id or None, external=external, reason=Reason.HIBERNATED)
+        return MemberStatus(name=member.name, id=member_id or None, external=external, reason=reason)
     report = member.report
     leader = state.membership.leader
-    reason, message, run = member.unhealthy_reason, member.unhealthy_message, findings.defragmentation.run
-    if member.healthy and run and run.current_member and run.current_member.name == member.name:
-        # Report the defragmentation in advance. The reconcile that sends the request blocks until the request ends.
-        reason, message = Reason.DEFRAGMENTING, describe_defragmenting_member(member.name)
+    period = unhealthy_period(state, member)
     return MemberStatus(
         name=member.name,
         id=member.member_id or None,
@@ -226,8 +229,8 @@ def _member_status(state: ClusterState, member: MemberState, findings: Findings,
         node=member.node,
         reason=reason or None,
         message=message or None,
-        unhealthy_since=findings.members[member.name].unhealthy_since,
-        last_unhealthy_time=findings.members[member.name].unhealthy_until,
+        unhealthy_since=period.since if period else None,
+        last_unhealthy_time=period.until if period else None,
     )
 
 
@@ -250,11 +253,11 @@ def _endpoints(state: ClusterState) -> Endpoints | None:
     )
 
 
-def _bootstrap(state: ClusterState, findings: Findings) -> Bootstrap | None:
+def _bootstrap(state: ClusterState) -> Bootstrap | None:
     desired = state.desired
     if not desired.bootstrapped:
         return None
-    if findings.claims_lack_new_cluster_id:
+    if desired.is_switching and not claims_have_new_cluster_id(state):
         # The claims must record the new cluster ID before the status does, because they outlive the EtcdCluster.
         return state.observed.cluster.status.bootstrap
     at = datetime.fromisoformat(desired.recorded_at) if desired.recorded_at else None
@@ -285,16 +288,3 @@ def _certificates(state: ClusterState) -> tuple[CertificateStatus, ...]:
             )
         )
     return tuple(statuses)
-
-
-def _recovery(state: ClusterState) -> RecoveryStatus | None:
-    """Return the status of the latest quorum recovery, or `None` if there was none."""
-    recovery = state.desired.recovery
-    if recovery is None:
-        return None
-    return RecoveryStatus(
-        force_from=recovery.member,
-        quorum_lost_at=datetime.fromisoformat(recovery.quorum_lost_at),
-        phase=recovery.phase,
-        revision=recovery.revision or None,
-    )

@@ -1,0 +1,44 @@
+"""Declares the healing of unhealthy members."""
+
+from collections.abc import Iterator
+
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.operations.common.operation import Operation, Report, ReportKind
+from etcd_operator.controllers.cluster.operations.gates import OperationName
+from etcd_operator.controllers.cluster.operations.healing.corruption import describe_corruption
+from etcd_operator.controllers.cluster.operations.healing.grace_period import (
+    Remediation,
+    choose_remediation,
+    describe_unavailable_node,
+    remediation_due_at,
+    timer_deadlines,
+)
+from etcd_operator.controllers.cluster.operations.membership.changes import desired_member_names
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.core.problem import sentences
+
+
+def _reports(state: ClusterState) -> Iterator[Report]:
+    if message := describe_corruption(state):
+        yield Report(ReportKind.WRITES_REJECTED, Reason.CORRUPTION_ALARM, message)
+    for member in state.membership.unhealthy:
+        advice = sentences(describe_unavailable_node(member), _describe_remediation(state, member))
+        yield Report(ReportKind.MEMBER_ADVICE, member.unhealthy_reason, advice, member=member.name)
+
+
+def _describe_remediation(state: ClusterState, member: MemberState) -> str | None:
+    deadline = remediation_due_at(state, member)
+    if deadline is None or member.name not in desired_member_names(state):
+        return None
+    action = "restart" if choose_remediation(state, member) is Remediation.RESTART else "replace"
+    if deadline <= state.observed.at:
+        return f"The operator will {action} {member.name} as soon as that is safe for the quorum."
+    return f"The operator will {action} {member.name} unless it recovers by {deadline:%Y-%m-%dT%H:%M:%SZ}."
+
+
+HEALING = Operation(
+    name=OperationName.HEALING,
+    reports=_reports,
+    deadlines=lambda state, _status: timer_deadlines(state),
+)
