@@ -9,23 +9,21 @@ pod reports that without a health check.
 from collections.abc import Mapping
 from dataclasses import replace
 
-from etcd_operator.controllers.cluster.operations.defragmentation.triggers import Thresholds
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 
-#: The database size counts as changed when it crosses a multiple of this fraction of the quota.
+#: The total or used size of a database counts as changed when it crosses a multiple of this fraction of the quota.
 SIZE_STEP_FRACTION = 0.01
 
 
 class HealthCheck:
     """The endpoints of a cluster's running members, and a digest of their responses in the last full reconcile."""
 
-    __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_thresholds", "_turn")
+    __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_turn")
 
     def __init__(self, endpoints: Mapping[str, Endpoint], state: ClusterState) -> None:
         self._endpoints = endpoints
-        self._thresholds = Thresholds.of(state)
-        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * self._thresholds.quota_bytes)
+        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes)
         self._digests = {name: self._digest(answer) for name, answer in state.observed.answers.items()}
         self._turn = 0
 
@@ -47,7 +45,6 @@ class HealthCheck:
 
     def _digest(self, answer: MemberProbe) -> int:
         report = answer.status
-        urgency = self._thresholds.urgency(report) if report else None
         if report is not None:
             # Remove what every write changes. Rules read these fields only while the cluster is not in steady state.
             report = replace(
@@ -56,7 +53,7 @@ class HealthCheck:
                 raft_applied_index=0,
                 revision=0,
                 db_size=int(report.db_size // self._size_step_bytes),
-                db_size_in_use=0,
+                db_size_in_use=int(report.db_size_in_use // self._size_step_bytes),
                 errors=tuple(sorted(report.errors)),
             )
-        return hash((report, urgency, answer.members, answer.linearizable, answer.error.kind if answer.error else None))
+        return hash((report, answer.members, answer.linearizable, answer.error.kind if answer.error else None))

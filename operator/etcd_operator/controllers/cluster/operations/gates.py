@@ -206,7 +206,7 @@ def _describe_unmet_need(state: ClusterState, need: Need, members: Sequence[Memb
     membership = state.membership
     match need:
         case Need.NOT_PAUSED:
-            return ["The cluster is paused."] if state.observed.cluster.spec.paused else []
+            return ["The cluster is paused, because spec.paused is true."] if state.observed.cluster.spec.paused else []
         case Need.RUNNING:
             return ["The cluster is hibernated."] if state.desired.is_shut_down else []
         case Need.NO_CORRUPTION:

@@ -16,7 +16,7 @@ POD_LISTS = ("containers", "initContainers", "ephemeralContainers", "volumes", "
 CONTAINER_LISTS = ("env", "volumeMounts")
 RESERVED_VOLUMES = {"data", "config", "server", "peer"}
 RESERVED_PATHS = tuple(PurePosixPath(path) for path in ("/var/lib/etcd", "/etc/etcd", "/tls"))
-_PROBES = "The probes are fixed, because others could stop members during a quorum loss or a defragmentation."
+_PROBES = "The probes are fixed, because others could stop members during a quorum loss or maintenance."
 _DIAGNOSIS = "The operator reads the cause of an exit from the termination message."
 #: Users cannot set these on the etcd container. Each value explains why, or names what to use instead.
 RESERVED_CONTAINER_FIELDS = {

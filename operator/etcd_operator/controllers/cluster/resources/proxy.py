@@ -86,8 +86,8 @@ def proxy_disruption_budget(desired: DesiredCluster) -> Manifest | None:
 def proxy_deployment(desired: DesiredCluster, login: Login) -> Manifest | None:
     """Build the proxy Deployment. During a rollout, a new pod is ready before an old one stops.
 
-    `login` must match the Secret. HAProxy reads its credentials and configuration only at startup. A hibernated cluster
-    has no Deployment.
+    `login` must match the Secret. HAProxy reads its credentials and configuration only at startup. A cluster that is
+    shut down has no Deployment.
     """
     config = proxy_config_map(desired)
     if config is None or desired.is_shut_down:

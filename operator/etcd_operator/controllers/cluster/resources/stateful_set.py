@@ -155,7 +155,7 @@ def _probes() -> Manifest:
 
     Startup may take ten minutes, because the metrics port opens only after the log is replayed.
     Readiness is a linearizable read. It takes three failures, so that an election does not empty the Service.
-    Liveness excludes the read check, because defragmentation can block reads for minutes. The operator replaces a
+    Liveness excludes the read check, because maintenance can block reads for minutes. The operator replaces a
     member that hangs permanently.
     """
     return {

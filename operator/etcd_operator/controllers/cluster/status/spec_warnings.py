@@ -6,6 +6,7 @@ These settings are harmless or may be intended, so they block nothing. `find_spe
 from collections.abc import Iterator
 from datetime import timedelta
 
+from etcd_operator.api.cluster.inactive_fields import describe_inactive_fields
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.units import Quantity
@@ -24,8 +25,6 @@ from etcd_operator.core.problem import sentences
 #: How long a sidecar or an init container may take to become ready.
 SIDECAR_START_TIMEOUT = timedelta(minutes=1)
 _CONTAINER_PATH = "spec.podTemplate.spec.containers[etcd]"
-_NO_DEFRAGMENTATION = "spec.defragmentation.automatic is false, or omitted with one member"
-_INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.automatic to true, or remove these fields."}
 
 
 def spec_warning_condition(state: ClusterState) -> ConditionState | None:
@@ -34,7 +33,7 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
         return None  # The pod template may be malformed. The Progressing condition reports what to correct first.
     spec = state.observed.cluster.spec
     ignored = (
-        *_inactive_fields(spec),
+        *describe_inactive_fields(spec, customized_paths(spec)),
         *_ignored_permissions(spec),
         *_ignored_env_sources(spec),
         *_unused_downgrade_consent(state),
@@ -111,7 +110,7 @@ def _volume_warning(spec: EtcdClusterSpec) -> str | None:
     return (
         f"The volumes can fill up before the database reaches its quota, which stops the members. spec.storage.size "
         f"({size}) must hold spec.options.quotaBackendBytes ({quota}) and {Quantity.from_bytes(WAL_BYTES)} of logs. "
-        "Lower the quota, or raise the size. Defragmentation needs room for a second copy of the database."
+        "Lower the quota, or raise the size. Releasing unused space needs room for a second copy of the database."
     )
 
 
@@ -131,45 +130,6 @@ def _memory_warning(spec: EtcdClusterSpec) -> str | None:
             "before the database reaches its quota. Raise spec.resources.limits.memory, or lower the quota."
         )
     return None
-
-
-def _inactive_fields(spec: EtcdClusterSpec) -> Iterator[str]:
-    """Report the fields that differ from their defaults, although another field disables their feature."""
-    # The chart can change the default of the proxy image, so a different image does not show the user's intent.
-    customized = [path for path in customized_paths(spec) if path not in ("spec.proxy.enabled", "spec.proxy.image")]
-    for cause, fields in _disabled_features(spec):
-        prefixes = tuple(f"spec.{field}." for field in fields)
-        if paths := [path for path in customized if f"{path}.".startswith(prefixes)]:
-            advice = _INACTIVE_FIELD_ADVICE.get(cause, "Remove these fields from the spec.")
-            yield f"These fields have no effect while {cause}: {', '.join(paths)}. {advice}"
-
-
-def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield each setting that disables a feature, with the fields of that feature."""
-    tls_modes = {spec.tls.peer.mode, spec.tls.client.mode}
-    if not spec.proxy.enabled:
-        yield "spec.proxy.enabled is false", ("proxy",)
-    if spec.access.network_policy == "Disabled":
-        yield "spec.access.networkPolicy is Disabled", ("access.from", "access.metricsFrom", "access.backupsTo")
-    if spec.storage.medium == "Memory":
-        yield "spec.storage.medium is Memory", ("storage.storageClassName", "healing.oldDataRetention")
-    if spec.tls.client.mode == "Disabled":
-        yield (
-            "spec.tls.client.mode is Disabled",
-            ("tls.client.extraSANs", "tls.client.rotationGracePeriod", "tls.client.bindingTimeout"),
-        )
-    if tls_modes == {"Disabled"}:
-        options = (f"options.extra.{key}" for key in ("cipher-suites", "tls-min-version", "tls-max-version"))
-        yield "TLS is disabled", ("tls.certificateDuration", "tls.renewBefore", "tls.caRenewBefore", *options)
-    if "Managed" not in tls_modes:
-        yield "no TLS mode is Managed", ("tls.caDuration",)
-    if spec.options.auto_compaction.mode == "Disabled":
-        yield "spec.options.autoCompaction.mode is Disabled", ("options.autoCompaction.retention",)
-    if not spec.defragments_automatically:
-        fields = ("defragmentation.minUnusedPercent", "defragmentation.minUnusedSize", "defragmentation.window")
-        yield _NO_DEFRAGMENTATION, fields
-    if spec.recovery.force_from is None:
-        yield "spec.recovery.forceFrom is not set", ("recovery.acceptDataLoss", "recovery.skipRevisionBump")
 
 
 def _unused_downgrade_consent(state: ClusterState) -> Iterator[str]:

@@ -16,7 +16,6 @@ fill within seconds.
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import IntEnum
-from typing import Self
 
 from etcd_operator.api.cluster.defragmentation import MAX_REQUEST_CHARACTERS, DefragmentationStatus, Trigger
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -51,34 +50,18 @@ class Urgency(IntEnum):
     ALMOST_FULL = 3
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Thresholds:
-    """The settings that determine the urgency, copied from the spec so that they can be kept between reconciles."""
-
-    is_automatic: bool
-    quota_bytes: int
-    min_unused_bytes: int
-    min_unused_percent: int
-
-    @classmethod
-    def of(cls, state: ClusterState) -> Self:
-        spec = state.observed.cluster.spec
-        return cls(
-            is_automatic=spec.defragments_automatically,
-            quota_bytes=state.desired.spec.options.quota_backend_bytes.bytes,
-            min_unused_bytes=spec.defragmentation.min_unused_size.bytes,
-            min_unused_percent=spec.defragmentation.min_unused_percent,
-        )
-
-    def urgency(self, report: MemberReport) -> Urgency:
-        if not self.is_automatic:
-            return Urgency.NONE
-        size, unused = report.db_size, _unused_bytes(report)
-        if size > NEAR_QUOTA_FRACTION * self.quota_bytes and unused >= MIN_GAIN_FRACTION * self.quota_bytes:
-            return Urgency.ALMOST_FULL if size > FULL_QUOTA_FRACTION * self.quota_bytes else Urgency.NEAR_QUOTA
-        if unused >= self.min_unused_bytes and 100 * unused >= self.min_unused_percent * size:
-            return Urgency.UNUSED_SPACE
+def _urgency(state: ClusterState, report: MemberReport) -> Urgency:
+    spec = state.observed.cluster.spec
+    if not spec.defragments_automatically:
         return Urgency.NONE
+    quota_bytes = state.desired.spec.options.quota_backend_bytes.bytes
+    size, unused = report.db_size, _unused_bytes(report)
+    if size > NEAR_QUOTA_FRACTION * quota_bytes and unused >= MIN_GAIN_FRACTION * quota_bytes:
+        return Urgency.ALMOST_FULL if size > FULL_QUOTA_FRACTION * quota_bytes else Urgency.NEAR_QUOTA
+    limits = spec.defragmentation
+    if unused >= limits.min_unused_size.bytes and 100 * unused >= limits.min_unused_percent * size:
+        return Urgency.UNUSED_SPACE
+    return Urgency.NONE
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -169,8 +152,7 @@ def requested_value(cluster: EtcdCluster) -> str | None:
 
 
 def cluster_urgency(state: ClusterState) -> Urgency:
-    thresholds = Thresholds.of(state)
-    return max((thresholds.urgency(report) for _, report in member_reports(state)), default=Urgency.NONE)
+    return max((_urgency(state, report) for _, report in member_reports(state)), default=Urgency.NONE)
 
 
 def has_nospace_alarm(state: ClusterState) -> bool:

@@ -11,6 +11,7 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
     describe_pending_shutdown,
     pods_using_member_volumes,
 )
+from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.operations.restore.request import (
     ABANDONED_MESSAGE,
@@ -144,10 +145,8 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         return failed
     if desired.restore is None or desired.restore.id != request.id:
         message = f"Waiting for EtcdCluster {desired.names.name} to start the request. Its status shows any delay."
-        if desired.is_shut_down:
-            message = f"Waiting because EtcdCluster {desired.names.name} is hibernated."
-        if state.observed.cluster.spec.paused:
-            message = f"Waiting because spec.paused is true in EtcdCluster {desired.names.name}."
+        if blocker := check_need(state, Need.NOT_PAUSED) or check_need(state, Need.RUNNING):
+            message = f"Waiting for EtcdCluster {desired.names.name}. {blocker.message}"
         return _build_progress(state, request.id, "RollingBack" if request.rollback else "Staging", message)
     return _progress_before_cutover(state, desired.restore)
 

@@ -115,7 +115,7 @@ def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
         *overlay_problems(overlay, spec.version),
         *proxy_template_problems(spec.proxy),
         *cluster_helper_problems(spec),
-        *window_problems(spec.defragmentation.window),
+        *window_problems(spec),
     ]
 
 

@@ -3,14 +3,15 @@
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.defragmentation import MaintenanceWindow
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.core.timetable import InvalidScheduleError, Timetable
 
 
-def window_problems(window: MaintenanceWindow | None) -> list[str]:
+def window_problems(spec: EtcdClusterSpec) -> list[str]:
     """Return a message if the window has an error that the CRD's validation cannot detect."""
     try:
-        if window is not None:
-            _timetable(window)
+        if spec.defragmentation.window is not None:
+            _timetable(spec.defragmentation.window)
     except InvalidScheduleError as error:
         return [str(error)]
     return []
