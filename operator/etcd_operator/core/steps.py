@@ -5,11 +5,14 @@ before or after it. A controller defines the steps that only it needs as further
 """
 
 from abc import ABC, abstractmethod
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, Protocol
 
+from etcd_operator.api.base import ObjectMeta
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import Problem
 
 Propagation = Literal["Background", "Foreground", "Orphan"]
 
@@ -26,6 +29,22 @@ class Step(ABC):
     @abstractmethod
     def action(self) -> str:
         """Describe the write in words that can follow "Cannot". They also identify it across reconciles."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Plan:
+    """What one reconcile does.
+
+    Attributes:
+        waiting: What the object waits for, as a sentence, or "".
+        problem: What blocks the object.
+        requeue_after: Seconds until the next reconcile without an event. None leaves that to the controller.
+    """
+
+    steps: tuple[Step, ...] = ()
+    waiting: str = ""
+    problem: Problem | None = None
+    requeue_after: float | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,6 +66,11 @@ class Apply(Step):
 
     def action(self) -> str:
         return f"apply {describe_object(self.manifest)}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ApplyPolicy(Apply):
+    """Apply the NetworkPolicy of helper pods. They may work without it, so a rejection only causes an event."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -78,12 +102,24 @@ class Patch(ObjectStep):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class MergePatch(Patch):
+    """Send the merge patch `body`."""
+
+    body: Manifest
+
+    def changes(self) -> Manifest:
+        return self.body
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Delete(ObjectStep):
     """Delete an object if it exists."""
 
     propagation: Propagation = "Background"
     #: Overrides a pod's grace period. 0 deletes the object without waiting for the kubelet to stop the processes.
     grace_seconds: int | None = None
+    #: Whether to ignore a rejection, because the garbage collector deletes the object later.
+    is_optional: bool = False
 
     def action(self) -> str:
         return f"delete {self.kind} {self.name}"
@@ -92,3 +128,47 @@ class Delete(ObjectStep):
 def describe_object(manifest: Manifest) -> str:
     """Return the kind and name, such as "Pod a-0"."""
     return f"{manifest['kind']} {manifest['metadata']['name']}"
+
+
+class CustomResource(Protocol):
+    """One of the operator's resources, as it was observed."""
+
+    @property
+    def kind(self) -> str: ...
+
+    @property
+    def metadata(self) -> ObjectMeta: ...
+
+
+def update_metadata(
+    resource: CustomResource,
+    *,
+    annotations: Mapping[str, str] | None = None,
+    finalizers: Mapping[str, bool] | None = None,
+    event: Event | None = None,
+) -> tuple[Step, ...]:
+    """Return a patch that fails if the resource has changed, or no step if the metadata is already as wanted.
+
+    Args:
+        annotations: The annotations to set.
+        finalizers: Whether the resource should have each of these finalizers. Other finalizers are kept.
+    """
+    metadata, finalizers = resource.metadata, finalizers or {}
+    changes: Manifest = {}
+    if annotations and not annotations.items() <= metadata.annotations.items():
+        changes["annotations"] = dict(annotations)
+    kept = [name for name in metadata.finalizers if finalizers.get(name, True)]
+    added = [name for name, is_wanted in finalizers.items() if is_wanted and name not in kept]
+    if (*kept, *added) != metadata.finalizers:
+        changes["finalizers"] = [*kept, *added]
+    if not changes:
+        return ()
+    patch = MergePatch(
+        kind=resource.kind,
+        name=metadata.name,
+        uid=metadata.uid,
+        resource_version=metadata.resource_version,
+        body={"metadata": changes},
+        event=event,
+    )
+    return (patch,)

@@ -39,7 +39,9 @@ from etcd_operator.core.kube.conditions import (
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.shards import ShardAssignment
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.problem import Problem
 from etcd_operator.core.rejections import FailedWrites
+from etcd_operator.core.steps import Step
 from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
 from etcd_operator.runtime.settings import Settings
 
@@ -84,6 +86,16 @@ class Result:
     priority: Priority = Priority.NORMAL
     #: Whether a watch event raises the priority to URGENT, because it may report a failure.
     are_events_urgent: bool = False
+
+
+class RejectedError(Exception):
+    """The write of `step` was rejected. Unless the controller reports `problem` in the status, it becomes an event."""
+
+    def __init__(self, step: Step, problem: Problem, error: Exception) -> None:
+        super().__init__(problem.message)
+        self.step = step
+        self.problem = problem
+        self.error = error
 
 
 class Controller(Protocol):
@@ -266,7 +278,11 @@ class BaseController(ABC, Generic[MemoryT]):
             await self.forget(key)
             return Result()
         memory = await self._remember(key, raw)
-        result = await self._run(memory, raw, self.finalize if memory.terminating else sync)
+        try:
+            result = await self._run(memory, raw, self.finalize if memory.terminating else sync)
+        except RejectedError as rejected:
+            self._events.emit(raw, "Warning", rejected.problem.reason, rejected.problem.message)
+            return Result(requeue_after=rejected.problem.requeue_after)
         if memory.terminating and result.requeue_after is None:
             await self.forget(key)
         return result

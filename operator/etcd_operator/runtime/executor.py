@@ -4,9 +4,10 @@ A write that fails is either transient or rejected. A transient failure is retri
 is a `Problem` for the user. The clients refuse every write once this process may have lost its Lease.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from textwrap import shorten
-from typing import ClassVar
+from typing import ClassVar, Self
 
 import structlog
 
@@ -16,10 +17,10 @@ from etcd_operator.clients.kube.resources import BY_KIND
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem
+from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.rejections import FailedWrites, Write, write_of
-from etcd_operator.core.steps import Apply, Create, Delete, Patch, Step
-from etcd_operator.runtime.controller import Context
+from etcd_operator.core.steps import Apply, ApplyPolicy, Create, Delete, Patch, Step, describe_object
+from etcd_operator.runtime.controller import Context, Memory, RejectedError
 
 log = structlog.get_logger(__name__)
 
@@ -51,6 +52,10 @@ class Executor:
     raw: Manifest
     failed_writes: FailedWrites
 
+    @classmethod
+    def of(cls, context: Context, memory: Memory, raw: Manifest) -> Self:
+        return cls(context=context, raw=raw, failed_writes=memory.failed_writes)
+
     @property
     def kube(self) -> Kube:
         return self.context.kube
@@ -58,6 +63,17 @@ class Executor:
     @property
     def namespace(self) -> str:
         return str(self.raw["metadata"]["namespace"])
+
+    async def execute(self, steps: Iterable[Step]) -> None:
+        """Send the steps in order, and stop at the first failure.
+
+        Raises:
+            RejectedError: A write was rejected.
+            KubeError: A write failed, and a retry may succeed.
+        """
+        for step in steps:
+            if failure := await self.attempt(step):
+                raise RejectedError(step, failure.rejection, failure.error) if failure.rejection else failure.error
 
     async def attempt(self, step: Step, rule: str = "") -> Failure | None:
         """Send one step, and record the result. Return None on success. Raises `LeadershipLost`."""
@@ -69,6 +85,7 @@ class Executor:
         except self.write_errors as error:
             return self.record_failure(write, error, started_at)
         self.failed_writes.forget(write)
+        log.info("write.sent", action=step.action())
         if step.event:
             self.context.events.emit(self.raw, step.event.type, step.event.reason, step.event.message)
         return None
@@ -77,11 +94,13 @@ class Executor:
         """Record a failed write that was sent at the monotonic time `started_at`."""
         grace_seconds = self.grace_seconds(error)
         if grace_seconds is None:
+            log.info("write.failed", action=write.action, error=str(error))
             return Failure(error)
         is_new = write not in self.failed_writes.rejections(started_at)
         problem, now = self.describe(write.action, error), self.context.clock.monotonic()
         delay = self.failed_writes.record(write, problem, grace_seconds=grace_seconds, started_at=started_at, now=now)
         if not delay:
+            log.info("write.failed", action=write.action, error=str(error))
             return Failure(error)
         log.warning("write.rejected", action=write.action, error=str(error))
         return Failure(error, replace(problem, requeue_after=delay), is_new)
@@ -106,19 +125,14 @@ class Executor:
         match step:
             case Create():
                 await self._create(step)
+            case ApplyPolicy():
+                await self._apply_policy(step)
             case Apply():
                 await self.kube.apply(step.manifest)
             case Patch():
                 await self._patch(step)
             case Delete():
-                await self.kube.delete(
-                    BY_KIND[step.kind],
-                    step.namespace or self.namespace,
-                    step.name,
-                    uid=step.uid or None,
-                    propagation=step.propagation,
-                    grace=step.grace_seconds,
-                )
+                await self._delete(step)
             case _:
                 raise TypeError(f"{type(self).__name__} cannot send {type(step).__name__}")
 
@@ -140,3 +154,27 @@ class Executor:
         except NotFound:
             if not step.may_be_gone:
                 raise
+
+    async def _delete(self, step: Delete) -> None:
+        try:
+            await self.kube.delete(
+                BY_KIND[step.kind],
+                step.namespace or self.namespace,
+                step.name,
+                uid=step.uid or None,
+                propagation=step.propagation,
+                grace=step.grace_seconds,
+            )
+        except (Forbidden, Invalid):
+            if not step.is_optional:
+                raise
+
+    async def _apply_policy(self, step: ApplyPolicy) -> None:
+        try:
+            await self.kube.apply(step.manifest)
+        except (Forbidden, Invalid) as error:
+            message = sentences(
+                f"The API server rejected {describe_object(step.manifest)}: {error.message}",
+                "If the namespace denies traffic by default, the pods fail until another policy allows their traffic.",
+            )
+            self.context.events.emit(self.raw, "Warning", "NetworkPolicyRejected", message)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.resources import Resource
-from etcd_operator.controllers.migration.execute import execute
+from etcd_operator.controllers.migration.execute import MigrationExecutor
 from etcd_operator.controllers.migration.observe import Observer
 from etcd_operator.controllers.migration.plan.abort import plan_aborting
 from etcd_operator.controllers.migration.plan.steps import LiftSource
@@ -17,6 +17,7 @@ from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.rejections import FailedWrites
 from etcd_operator.runtime.settings import Settings
 from integration.foreign_etcd import PASSWORD, ForeignEtcd, TLSMode, foreign_etcd
 from support.fakes.context import make_context
@@ -69,6 +70,7 @@ async def test_fence_is_lifted_with_the_record_only_in_an_allowed_network(tmp_pa
         async with context.etcd:
             observed = await Observer(context).observe(raw)
             steps = [step for step in plan_aborting(observed).steps if isinstance(step, LiftSource)]
-            assert await execute(context, observed, steps) == []
+            executor = MigrationExecutor(context=context, raw=raw, failed_writes=FailedWrites(), observed=observed)
+            assert await executor.attempt_all(steps) == []
             assert await source.client.alarms(source.endpoint()) == ()
             assert plan_aborting(await Observer(context).observe(raw)).changes["attempt"].lifted_at

@@ -96,9 +96,7 @@ class Api:
         self.writes.append(f"patch {resource.kind} {name}")
         return self._store_or_remove(merged(existing, patch))
 
-    async def delete(
-        self, resource: Resource, namespace: str, name: str, *, uid: str | None = None, propagation: str = ""
-    ) -> bool:
+    async def delete(self, resource: Resource, namespace: str, name: str, *, uid: str | None = None, **_: Any) -> bool:
         existing = self.objects.get((resource.kind, namespace, name))
         if existing is None or uid not in (None, existing["metadata"]["uid"]):
             return False

@@ -11,9 +11,7 @@ from time import monotonic
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.backup_users import find_backup_users
-from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name
@@ -23,6 +21,7 @@ from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod
+from etcd_operator.runtime.controller import Context
 
 #: Limits of a progress request. The timeout covers both connecting and reading.
 PROGRESS_TIMEOUT_SECONDS, MAX_PROGRESS_BYTES = 1.0, 1024
@@ -34,19 +33,22 @@ PROGRESS_TTL_SECONDS = 1.0
 class Observer:
     """Reads EtcdBackups. Safe for concurrent use."""
 
-    def __init__(self, kube: Kube, images: AgentImage) -> None:
-        self._kube = kube
-        self._images = images
+    def __init__(self, context: Context) -> None:
+        self._kube = context.kube
+        self._images = context.agent_image
+        self._operator_namespace = context.settings.pod_namespace
         self._progress_cache = ProgressCache()
 
     async def observe(self, raw: Manifest, now: datetime) -> Observation:
         """Parse the EtcdBackup and, if it has work left, read its Job."""
-        observed = Observation(backup=EtcdBackup.model_validate(raw), raw=raw, at=now)
-        if observed.backup.metadata.deletion_timestamp:
+        backup = EtcdBackup.model_validate(raw)
+        observed = Observation(backup=backup, raw=raw, at=now, operator_namespace=self._operator_namespace)
+        if backup.metadata.deletion_timestamp:
+            observed = replace(observed, save_job=await self._get_job(observed, "save"))
             return await self._with_user(await self._with_job(observed, "remove"))
         return observed if observed.is_finished else await self._with_job(observed, "save")
 
-    async def get_job(self, observed: Observation, purpose: str) -> KubeObject | None:
+    async def _get_job(self, observed: Observation, purpose: str) -> KubeObject | None:
         """Return the backup's "save" or "remove" Job, or None if it does not exist."""
         raw = await self._kube.get(JOBS, observed.backup.metadata.namespace, job_name(observed.backup, purpose))
         return KubeObject.optional(raw)
@@ -54,7 +56,7 @@ class Observer:
     async def _with_job(self, observed: Observation, purpose: str) -> Observation:
         """Add the Job, its pods and its progress to the observation. If there is no Job, add its prerequisites."""
         namespace = observed.backup.metadata.namespace
-        job = await self.get_job(observed, purpose)
+        job = await self._get_job(observed, purpose)
         if job is None:
             return await self._with_prerequisites(observed)
         manifests = await self._kube.list(PODS, namespace, labels={JOB_NAME_LABEL: job.name})

@@ -47,6 +47,7 @@ class Observation:
     backup: EtcdBackup
     raw: Manifest
     at: datetime
+    operator_namespace: str = ""
     #: None if the EtcdCluster does not exist or was not needed.
     cluster: EtcdCluster | None = None
     #: Image for the Job. Empty if unknown.
@@ -57,6 +58,8 @@ class Observation:
     claim_exists: bool = True
     #: For a terminating backup: an unfinished restore or bootstrap that uses it, as "KIND NAME", or "" if none does.
     used_by: str = ""
+    #: For a terminating backup: the Job that saves it. `job` is then the Job that deletes it.
+    save_job: KubeObject | None = None
     #: The Job, and its pods from the oldest to the newest.
     job: KubeObject | None = None
     pods: tuple[Pod, ...] = ()
@@ -68,6 +71,20 @@ class Observation:
     def is_finished(self) -> bool:
         """Whether the backup is in a terminal state."""
         return self.backup.status.phase in ("Completed", "Failed")
+
+    @property
+    def is_status_current(self) -> bool:
+        return self.backup.status.observed_generation == self.backup.metadata.generation
+
+    @property
+    def is_saved(self) -> bool:
+        """Whether the backup is complete. The pod's phase lags by seconds, and matters only for a test restore."""
+        return bool(self.result or (self.stored_manifest and self.backup.spec.verify != "Restore"))
+
+    @property
+    def has_given_up(self) -> bool:
+        """Whether no further attempt may run."""
+        return self.job_end.type == "Failed" or bool(self.lost_node) or self.lacks_decryption_key
 
     @property
     def job_end(self) -> ObjectCondition:

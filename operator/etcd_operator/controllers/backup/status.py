@@ -11,13 +11,13 @@ from typing import Any, Literal
 
 from etcd_operator.api.backup import EtcdBackup, EtcdBackupStatus
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.backup.plan import find_pod_problem
+from etcd_operator.controllers.backup.plan.preconditions import find_pod_problem
 from etcd_operator.controllers.backup.state import Observation, is_saving, last_started_container
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import backup_conditions
 from etcd_operator.core.backup.store_access import backup_url
 from etcd_operator.core.helper.status import has_failed, has_started
-from etcd_operator.core.kube.conditions import ConditionState, conditions
+from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, transition_events
 from etcd_operator.core.problem import Problem, sentences
 
 DELETION_BLOCKED_CONDITION = "DeletionBlocked"
@@ -53,10 +53,9 @@ def evaluate_backup(observed: Observation, problem: Problem | None) -> BackupRep
     """Determine the backup's phase. `problem` is what prevents its Job from starting, if anything."""
     if problem is not None:
         return BackupReport("Pending", problem.reason, problem.message)
-    # The pod phase lags the container's exit by a few seconds. Wait for it only if a test restore follows.
-    if observed.result or (observed.stored_manifest and observed.backup.spec.verify != "Restore"):
+    if observed.is_saved:
         return _report_completion(observed)
-    if observed.job_end.type == "Failed" or observed.lost_node or observed.lacks_decryption_key:
+    if observed.has_given_up:
         cause = observed.failure_cause
         if _backup_details(observed) and not observed.failed_permanently:
             return _report_completion(observed, test_restore_error=cause)
@@ -91,6 +90,15 @@ def build_status(observed: Observation, report: BackupReport) -> EtcdBackupStatu
     )
 
 
+def status_events(observed: Observation, status: EtcdBackupStatus, report: BackupReport) -> list[Event]:
+    """Return the event for a backup that has just completed or had a new kind of failure."""
+    is_failure = report.reason in (BackupReason.FAILED, BackupReason.RETRYING, BackupReason.POD_REJECTED)
+    if not is_failure and report.phase != "Completed":
+        return []
+    before = observed.backup.status.conditions
+    return transition_events(before, status.conditions, "Complete", warning=report.reason != BackupReason.SAVED)
+
+
 def refresh_finished_status(backup: EtcdBackup) -> EtcdBackupStatus:
     """Set the current generation in a final status. `kubectl wait` ignores conditions of an older generation."""
     update = {"observed_generation": backup.metadata.generation}
@@ -98,17 +106,17 @@ def refresh_finished_status(backup: EtcdBackup) -> EtcdBackupStatus:
     return backup.status.model_copy(update={**update, "conditions": conditions})
 
 
-def deletion_status(observed: Observation, message: str | None) -> EtcdBackupStatus:
-    """Return the status of a terminating backup. `message` is why its stored data cannot be deleted, if anything."""
+def deletion_status(observed: Observation, problem: Problem | None) -> EtcdBackupStatus:
+    """Return the status of a terminating backup. `problem` is why its stored data cannot be deleted, if anything."""
     backup, status = observed.backup, observed.backup.status
     others = tuple(condition for condition in status.conditions if condition.type != DELETION_BLOCKED_CONDITION)
-    if message is None:
+    if problem is None:
         was_blocked = others != status.conditions
         update = {"conditions": others, "message": "Deleting the stored backup."}
         return status.model_copy(update=update) if was_blocked else status
-    state = ConditionState(DELETION_BLOCKED_CONDITION, "True", BackupReason.DELETION_BLOCKED, message)
+    state = ConditionState(DELETION_BLOCKED_CONDITION, "True", problem.reason, problem.message)
     blocked = conditions([state], status.conditions, generation=backup.metadata.generation, at=observed.at)
-    return status.model_copy(update={"conditions": (*others, *blocked), "message": message})
+    return status.model_copy(update={"conditions": (*others, *blocked), "message": problem.message})
 
 
 def _saved_size(observed: Observation) -> Quantity | None:

@@ -10,21 +10,21 @@ from datetime import datetime
 import structlog
 
 from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration, EtcdMigrationStatus
-from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError
+from etcd_operator.clients.kube.errors import Forbidden, Invalid
 from etcd_operator.clients.kube.resources import PODS
-from etcd_operator.controllers.migration.execute import execute
+from etcd_operator.controllers.migration.execute import MigrationExecutor
 from etcd_operator.controllers.migration.observe import Observer
 from etcd_operator.controllers.migration.plan.rules import ACTIVE_PHASES, plan_migration
-from etcd_operator.controllers.migration.plan.steps import Patch, Plan
+from etcd_operator.controllers.migration.plan.steps import Plan
 from etcd_operator.controllers.migration.resources import attempt_name
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.controllers.migration.status import build_status, status_events
 from etcd_operator.core.backoff import Backoff
-from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import sentences
+from etcd_operator.core.steps import Patch
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 
 log = structlog.get_logger(__name__)
@@ -34,8 +34,6 @@ CUTOVER_POLL_SECONDS = 2.0
 #: The initial poll interval before a cutover. Polling is needed because no watch reports changes to the user's Secrets.
 PREFLIGHT_POLL_SECONDS = 10.0
 STEP_RETRY_SECONDS = 0.5
-#: An abort reports a step that has been failing for this long.
-FAILURE_GRACE_SECONDS = 10.0
 #: An abort that has a problem polls less often while its status does not change.
 ABORT_POLL_BACKOFF = Backoff(minimum=CUTOVER_POLL_SECONDS, maximum=10.0, factor=0.25)
 
@@ -45,8 +43,6 @@ class MigrationMemory(Memory):
     #: See `Observation.unfinished_at`. After an operator restart, the age of a verification result is measured from the
     #: creation of its pod instead.
     unfinished_at: dict[str, datetime] = field(default_factory=dict)
-    #: The monotonic time since which every reconcile has had a failed step.
-    failing_since: float | None = None
 
 
 class EtcdMigrationController(BaseController[MigrationMemory]):
@@ -79,15 +75,17 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         self._set_dependencies(memory, *_dependency_keys(EtcdMigration.model_validate(raw)))
         observed = _with_pod_history(memory, await self._observer.observe(raw))
         plan = plan_migration(observed)
-        errors = await execute(self._context, observed, plan.steps)
-        if rejection := self._describe_rejection(memory, observed, errors):
-            observed = replace(observed, rejection=rejection)
+        executor = MigrationExecutor(
+            context=self._context, raw=raw, failed_writes=memory.failed_writes, observed=observed
+        )
+        failures = await executor.attempt_all(plan.steps)
+        if rejection := next((failure.rejection for failure in failures if failure.rejection), None):
+            observed = replace(observed, rejection=rejection.message)
             plan = replace(plan_migration(observed), steps=())
-        elif errors:
+        elif failures:
             # The next reconcile observes what took effect. Unlike an exception, this adds no backoff to the downtime.
-            waiting = sentences(
-                plan.waiting, f"A request failed and is retried: {_describe_error(observed, errors[0])}"
-            )
+            cause = executor.describe_error(failures[0].error)
+            waiting = sentences(plan.waiting, f"A request failed and is retried: {cause}")
             plan = replace(plan, steps=(), waiting=waiting)
         elif any(isinstance(step, Patch) and step.kind == self.kind for step in plan.steps):
             if observed.is_terminating and observed.record:
@@ -95,23 +93,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
             return Result(requeue_after=0.0)  # A status write would conflict with that patch.
         status = build_status(observed, plan)
         await self._update_status(memory.key, observed, status)
-        return self._next_run(memory, plan, status, has_errors=bool(errors))
-
-    def _describe_rejection(
-        self, memory: MigrationMemory, observed: Observation, errors: list[KubeError | EtcdError]
-    ) -> str:
-        """Return why a step does not take effect, or "" if there was no error or a retry may still help."""
-        if not errors:
-            memory.failing_since = None
-            return ""
-        now = self._clock.monotonic()
-        if memory.failing_since is None:
-            memory.failing_since = now
-        if rejected := [error for error in errors if isinstance(error, Forbidden | Invalid)]:
-            return f"The API server rejected a request: {_describe_error(observed, rejected[0])}"
-        if observed.status.phase == "Aborting" and now - memory.failing_since >= FAILURE_GRACE_SECONDS:
-            return f"A request keeps failing: {_describe_error(observed, errors[0])}"
-        return ""
+        return self._next_run(memory, plan, status, has_errors=bool(failures))
 
     async def _update_status(self, key: Key, observed: Observation, status: EtcdMigrationStatus) -> None:
         """Write the status unless the object has changed, for example because the user has just canceled."""
@@ -145,11 +127,6 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         if not has_errors and (memory.terminating or status.phase in ("Completed", "Aborted")):
             return Result()
         return self._retry_blocked(memory, PREFLIGHT_POLL_SECONDS)
-
-
-def _describe_error(observed: Observation, error: KubeError | EtcdError) -> str:
-    """Omit the random part of a new pod's name. Every retry would otherwise change the status, and so cause another."""
-    return sentences(error.message.replace(f"-{observed.fresh_id}", ""))
 
 
 def _with_pod_history(memory: MigrationMemory, observed: Observation) -> Observation:

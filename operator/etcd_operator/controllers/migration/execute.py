@@ -1,83 +1,63 @@
-"""Executes the steps of an EtcdMigration against Kubernetes and the target EtcdCluster. Each is safe to repeat."""
+"""Executes the steps of an EtcdMigration against Kubernetes and etcd."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
-import structlog
-
-from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError, NotFound
-from etcd_operator.clients.kube.resources import CLUSTER_KINDS, OWN_KINDS
-from etcd_operator.controllers.migration.plan.steps import (
-    ApplyPolicy,
-    ApplyRecord,
-    Create,
-    Delete,
-    FenceTarget,
-    LiftSource,
-    OpenTarget,
-    Patch,
-    Step,
-)
+from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError
+from etcd_operator.controllers.migration.plan.steps import FenceTarget, LiftSource, OpenTarget
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.helper.pod import with_pull_secrets
-from etcd_operator.core.problem import sentences
-from etcd_operator.runtime.controller import Context
+from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.rejections import Write
+from etcd_operator.core.steps import Step
+from etcd_operator.runtime.executor import Executor, Failure
 
-log = structlog.get_logger(__name__)
-
-_RESOURCES = {**CLUSTER_KINDS, **OWN_KINDS}
-
-
-async def execute(context: Context, observed: Observation, steps: Iterable[Step]) -> list[KubeError | EtcdError]:
-    """Attempt every step, even after a failure, and return the errors.
-
-    During an abort, no failed write may prevent the creation of the pod that lets the source accept writes again.
-    """
-    errors: list[KubeError | EtcdError] = []
-    for step in steps:
-        try:
-            await _execute_step(context, observed, step)
-        except (KubeError, EtcdError) as error:
-            log.warning("migration.step_failed", step=type(step).__name__, error=str(error))
-            errors.append(error)
-    return errors
+#: An abort reports a step that has been failing for this long.
+FAILURE_GRACE_SECONDS = 10.0
 
 
-async def _execute_step(context: Context, observed: Observation, step: Step) -> None:
-    kube, namespace = context.kube, observed.migration.metadata.namespace
-    match step:
-        case Create():
-            await kube.create(with_pull_secrets(step.manifest, context.settings.agent_pull_secrets))
-            log.info("migration.created", object=f"{step.manifest['kind']}/{step.manifest['metadata']['name']}")
-        case ApplyPolicy():
-            await _apply_policy(context, observed, step)
-        case ApplyRecord():
-            await kube.apply(step.manifest)
-        case Patch():
-            patch = {**step.changes, "metadata": {**step.changes.get("metadata", {}), "uid": step.metadata.uid}}
-            try:
-                await kube.patch(_RESOURCES[step.kind], namespace, step.metadata.name, patch, kind="merge")
-            except NotFound:
-                return
-        case Delete():
-            await kube.delete(_RESOURCES[step.kind], step.namespace or namespace, step.name, uid=step.uid)
-        case FenceTarget():
-            await context.etcd.raise_alarm(step.endpoint, step.fence)
-            log.info("migration.target_fenced")
-        case OpenTarget():
-            await context.etcd.disarm(step.endpoint, step.fence)
-            log.info("migration.target_opened")
-        case LiftSource():
-            await context.etcd.disarm(step.endpoint, step.fence)
-            log.info("migration.fence_lifted")
+@dataclass(frozen=True, kw_only=True)
+class MigrationExecutor(Executor):
+    """Executes the steps that were planned from `observed`."""
 
+    observed: Observation
 
-async def _apply_policy(context: Context, observed: Observation, step: ApplyPolicy) -> None:
-    try:
-        await context.kube.apply(step.manifest)
-    except (Forbidden, Invalid) as error:
-        message = (
-            f"The API server rejected NetworkPolicy {step.manifest['metadata']['name']}: {sentences(error.message)} "
-            "If the namespace denies traffic by default, the pods fail until another policy allows their traffic."
-        )
-        context.events.emit(observed.raw, "Warning", "NetworkPolicyRejected", message)
+    async def attempt_all(self, steps: Iterable[Step]) -> list[Failure]:
+        """Attempt every step in order, even after a failure, and return the failures.
+
+        During an abort, no failed write may prevent the creation of the pod that lets the source accept writes again.
+        """
+        return [failure for step in steps if (failure := await self.attempt(step))]
+
+    async def send(self, step: Step) -> None:
+        match step:
+            case FenceTarget():
+                await self.context.etcd.raise_alarm(step.endpoint, step.fence)
+            case OpenTarget() | LiftSource():
+                await self.context.etcd.disarm(step.endpoint, step.fence)
+            case _:
+                await super().send(step)
+
+    def grace_seconds(self, error: Exception) -> float | None:
+        if isinstance(error, Forbidden | Invalid):
+            return 0.0
+        return FAILURE_GRACE_SECONDS if self.observed.status.phase == "Aborting" else None
+
+    def identify(self, rule: str, step: Step) -> Write:
+        write = super().identify(rule, step)
+        return write._replace(action=self._without_random_id(write.action))
+
+    def describe(self, action: str, error: Exception) -> Problem:
+        is_refused = isinstance(error, Forbidden | Invalid)
+        summary = "The API server rejected a request" if is_refused else "A request keeps failing"
+        return Problem(reason=MigrationReason.REQUEST_REJECTED, message=f"{summary}: {self.describe_error(error)}")
+
+    def describe_error(self, error: Exception) -> str:
+        """Return the error's message as a sentence that is the same for every attempt."""
+        assert isinstance(error, KubeError | EtcdError)
+        return sentences(self._without_random_id(error.message))
+
+    def _without_random_id(self, text: str) -> str:
+        """Omit the random part of a new pod's name. Every retry would otherwise be a new write with a new status."""
+        return text.replace(f"-{self.observed.fresh_id}", "")

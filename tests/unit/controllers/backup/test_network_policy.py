@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.controllers.backup.network_policy import build_job_policy
+from etcd_operator.controllers.backup.plan.network_policy import build_job_policy
 from etcd_operator.core.kube.names import Manifest
 from support.backups import SAVE_RESULT, backup_observation, raw_backup
 from support.builders import etcd_cluster

@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.agent.backup.save import Task
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.controllers.backup.plan import find_problem
+from etcd_operator.controllers.backup.plan.preconditions import find_problem
 from etcd_operator.controllers.backup.resources import build_remove_job, build_save_job, job_name
 from etcd_operator.controllers.backup.state import BackupProgress
 from etcd_operator.controllers.backup.status import build_status, evaluate_backup, format_age

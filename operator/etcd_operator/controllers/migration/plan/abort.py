@@ -26,15 +26,13 @@ from etcd_operator.controllers.migration.plan.helpers import (
 )
 from etcd_operator.controllers.migration.plan.record import delete_record, record_lift_command
 from etcd_operator.controllers.migration.plan.steps import (
-    Create,
     LiftSource,
     OpenTarget,
-    Patch,
     Plan,
-    Step,
     delete_object,
     delete_resource,
     enter,
+    patch_resource,
 )
 from etcd_operator.controllers.migration.resources import lift_connection, record_name
 from etcd_operator.controllers.migration.state import Observation, has_other_alarm, may_be_fenced
@@ -50,6 +48,7 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import LiftTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Create, Step
 
 #: A new lift pod starts while the previous ones fail, or while the copy pod could still set the fence. The interval
 #: grows with the time since the first one.
@@ -170,7 +169,10 @@ def _lift_interval(pods: list[Pod]) -> timedelta:
 def _lift_without_pod(observed: Observation) -> Plan:
     """Lift the fence from the operator's process, because a namespace that is being deleted accepts no pod."""
     fenced = [report for report in observed.source_reports if observed.fence in report.alarms]
-    steps = (*(LiftSource(report.endpoint, observed.fence) for report in fenced[:1]), *delete_pods(observed))
+    steps = (
+        *(LiftSource(endpoint=report.endpoint, fence=observed.fence) for report in fenced[:1]),
+        *delete_pods(observed),
+    )
     if observed.source_reports and not observed.rejection:
         return Plan(steps=steps, waiting="Lifting the source's fence.")
     message = sentences(
@@ -206,7 +208,7 @@ def _start_lift(observed: Observation, task_id: str) -> tuple[Step, ...]:
         return start_pod(observed, task, task_id)
     secret = observed.builder.secret(observed.attempt, observed.credentials)
     steps = start_pod(observed, task, task_id, credentials_secret=secret["metadata"]["name"])
-    return steps if observed.replacement_secret else (Create(secret), *steps)
+    return steps if observed.replacement_secret else (Create(manifest=secret), *steps)
 
 
 def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None:
@@ -271,7 +273,7 @@ def _reset_target(observed: Observation) -> Plan | None:
         return None
     if observed.target.cluster_id != observed.attempt.target_cluster_id:
         return replace(waiting, problem=_not_reset(observed, "It is fenced and may have the source's data"))
-    return replace(waiting, steps=(OpenTarget(observed.target.endpoint, observed.fence),))
+    return replace(waiting, steps=(OpenTarget(endpoint=observed.target.endpoint, fence=observed.fence),))
 
 
 def _is_superseded(observed: Observation) -> bool:
@@ -289,10 +291,10 @@ def _roll_back(observed: Observation) -> tuple[Step, ...]:
     if restore is None:
         # A rollback is requested on the EtcdRestore, so a deleted one is recreated. The target does not restore again,
         # because its history already has this request.
-        return (Create(observed.builder.restore(observed.attempt)),)
+        return (Create(manifest=observed.builder.restore(observed.attempt)),)
     if restore.spec.rollback or restore.metadata.deletion_timestamp or restore.status.phase in (None, "Pending"):
         return ()
-    return (Patch(restore.kind, restore.metadata, {"spec": {"rollback": True}}),)
+    return (patch_resource(restore, {"spec": {"rollback": True}}),)
 
 
 def _find_rollback_problem(observed: Observation) -> Problem | None:

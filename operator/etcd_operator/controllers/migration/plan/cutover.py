@@ -16,7 +16,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
     standby_instructions,
     start_pod,
 )
-from etcd_operator.controllers.migration.plan.steps import Create, Plan, abort, enter
+from etcd_operator.controllers.migration.plan.steps import Plan, abort, enter
 from etcd_operator.controllers.migration.plan.verify import Comparison, compare
 from etcd_operator.controllers.migration.resources import attempt_name, source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation, deadline_of
@@ -28,6 +28,7 @@ from etcd_operator.core.kube.timestamps import timestamp_or
 from etcd_operator.core.migration.protocol import CopyResult, CopyTask, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.steps import Create
 
 
 def plan_fenced_phase(observed: Observation) -> Plan:
@@ -159,7 +160,7 @@ def _plan_restoring(observed: Observation) -> Plan:
         return plan or enter("Switching", verification=comparison.proof)
     steps = plan.steps if plan else comparison.steps
     if observed.restore is None and not observed.has_loaded_copy:
-        steps = (Create(observed.builder.restore(observed.attempt)), *steps)
+        steps = (Create(manifest=observed.builder.restore(observed.attempt)), *steps)
     progress = observed.progress or (observed.restore.status if observed.restore else None)
     problem = comparison.problem
     if observed.progress and observed.progress.error:

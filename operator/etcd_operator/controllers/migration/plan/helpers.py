@@ -8,14 +8,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding, ApiServerBindingSpec, BindingMigration
-from etcd_operator.controllers.migration.plan.steps import (
-    ApplyPolicy,
-    Create,
-    Patch,
-    Step,
-    delete_object,
-    delete_resource,
-)
+from etcd_operator.controllers.migration.plan.steps import delete_object, delete_resource, patch_resource
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
@@ -26,6 +19,7 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, MigrationTask
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import ApplyPolicy, Create, Step
 
 
 def pod_name(observed: Observation, purpose: Purpose) -> str:
@@ -44,12 +38,12 @@ def start_pod(
 ) -> tuple[Step, ...]:
     """Create the pod for a task, after the NetworkPolicy that it may need. See `Builder` for `credentials_secret`."""
     builder = replace(observed.builder, credentials_secret=credentials_secret)
-    create = Create(builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id))
+    create = Create(manifest=builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id))
     # The unreadable object may be the target, whose spec defines the policy. The existing policy is then kept.
     policy = None if observed.unreadable else builder.policy()
     if policy is None or (observed.policy and observed.policy.annotations.get(DIGEST) == digest(policy)):
         return (create,)
-    return (ApplyPolicy(with_hash(policy)), create)
+    return (ApplyPolicy(manifest=with_hash(policy)), create)
 
 
 def active_pods(observed: Observation, purpose: Purpose, task_id: str) -> list[Pod]:
@@ -114,16 +108,16 @@ def instruct_binding(observed: Observation, instructions: BindingMigration) -> t
     """
     binding = observed.binding
     if binding is None:
-        return (Create(observed.builder.binding(instructions)),)
+        return (Create(manifest=observed.builder.binding(instructions)),)
     if binding.migration == instructions or binding.metadata.deletion_timestamp:
         return ()
     return (patch_instructions(binding, instructions),)
 
 
-def patch_instructions(binding: ApiServerBinding, instructions: BindingMigration | None) -> Patch:
+def patch_instructions(binding: ApiServerBinding, instructions: BindingMigration | None) -> Step:
     """Return the step that sets the binding's instructions, or removes them."""
     annotations = {MIGRATION_INSTRUCTIONS: instructions.to_annotation() if instructions else None}
-    return Patch(binding.kind, binding.metadata, {"metadata": {"annotations": annotations}})
+    return patch_resource(binding, {"metadata": {"annotations": annotations}})
 
 
 def is_binding_outdated(observed: Observation) -> bool:

@@ -24,7 +24,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
     pod_name,
     start_pod,
 )
-from etcd_operator.controllers.migration.plan.steps import Plan, Step, enter
+from etcd_operator.controllers.migration.plan.steps import Plan, enter
 from etcd_operator.controllers.migration.resources import source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
 from etcd_operator.core.backoff import Backoff
@@ -40,6 +40,7 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, SourceFacts, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Step
 
 #: A check reads every key name, so a successful one is repeated only at the maximum interval. After a failed one, the
 #: interval grows with the time for which the migration has been blocked.

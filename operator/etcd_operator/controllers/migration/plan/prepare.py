@@ -10,11 +10,12 @@ from datetime import timedelta
 from etcd_operator.controllers.migration.plan.helpers import instruct_binding, standby_instructions
 from etcd_operator.controllers.migration.plan.preflight import Preflight, check_control_plane, report, run_checks
 from etcd_operator.controllers.migration.plan.record import record_lift_command
-from etcd_operator.controllers.migration.plan.steps import Create, FenceTarget, Patch, Plan, abort, enter
+from etcd_operator.controllers.migration.plan.steps import FenceTarget, Plan, abort, enter, patch_resource
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.kube.names import INHERITED_SETTINGS
 from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.steps import Create
 
 #: The time limit of this phase. It also limits how old the check of the source can be when the source is fenced.
 PREPARE_TIMEOUT = timedelta(minutes=10)
@@ -64,7 +65,7 @@ def _prepare(observed: Observation, preflight: Preflight) -> Plan:
     if waiting:
         return Plan(waiting=waiting)
     if observed.claim is None:
-        return Plan(steps=(Create(observed.builder.claim(observed.attempt, preflight.facts.size_bytes)),))
+        return Plan(steps=(Create(manifest=observed.builder.claim(observed.attempt, preflight.facts.size_bytes)),))
     if steps := record_lift_command(observed, preflight.source):
         return Plan(steps=steps)
     plan = _record_settings(observed) or _start_node_agents(observed, preflight.source.cluster_id)
@@ -81,7 +82,7 @@ def _record_settings(observed: Observation) -> Plan | None:
     if migration.metadata.annotations.get(INHERITED_SETTINGS) == settings:
         return None
     changes = {"metadata": {"annotations": {INHERITED_SETTINGS: settings}}}
-    return Plan(steps=(Patch(migration.kind, migration.metadata, changes),))
+    return Plan(steps=(patch_resource(migration, changes),))
 
 
 def _start_node_agents(observed: Observation, source_cluster_id: str) -> Plan | None:
@@ -107,5 +108,7 @@ def _fence_target(observed: Observation) -> Plan:
     if attempt != attempt.model_copy(update=identity):
         return abort(observed, MigrationReason.TARGET_CHANGED, f"EtcdCluster {observed.cluster_name} was replaced.")
     if not observed.is_target_fenced:
-        return Plan(steps=(FenceTarget(observed.target.endpoint, observed.fence),), waiting="Fencing the target.")
+        return Plan(
+            steps=(FenceTarget(endpoint=observed.target.endpoint, fence=observed.fence),), waiting="Fencing the target."
+        )
     return enter("Copying", attempt=attempt.model_copy(update={"copy_started_at": observed.at}))

@@ -9,10 +9,10 @@ import shlex
 from collections.abc import Mapping
 
 from etcd_operator.api.migration import MIGRATION_LABEL, SourceStatus
-from etcd_operator.controllers.migration.plan.steps import ApplyRecord, Delete, Step
 from etcd_operator.controllers.migration.resources import encode_secret_data, lift_connection, record_name
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.budget import KIB
+from etcd_operator.core.steps import Apply, Delete, Step
 
 #: Larger credentials are not copied, because a tenant's quota does not apply to the operator's namespace.
 MAX_CREDENTIALS_BYTES = 64 * KIB
@@ -52,7 +52,7 @@ def withdraw_lift_command(observed: Observation) -> tuple[Step, ...]:
 
 def delete_record(observed: Observation) -> tuple[Step, ...]:
     record = observed.record
-    return (Delete(record.kind, record.name, record.uid, record.namespace),) if record else ()
+    return (Delete(kind=record.kind, name=record.name, uid=record.uid, namespace=record.namespace),) if record else ()
 
 
 def _apply(observed: Observation, advice: str, command: Mapping[str, bytes]) -> tuple[Step, ...]:
@@ -77,4 +77,4 @@ def _apply(observed: Observation, advice: str, command: Mapping[str, bytes]) -> 
         },
         "data": encode_secret_data(data),
     }
-    return (ApplyRecord(manifest),)
+    return (Apply(manifest=manifest),)

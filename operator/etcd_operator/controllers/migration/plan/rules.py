@@ -11,7 +11,7 @@ therefore cannot both take effect.
 
 from dataclasses import replace
 
-from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
+from etcd_operator.api.migration import CANCELABLE_PHASES
 from etcd_operator.controllers.migration.plan.abort import leaves_fence_to_user, plan_aborting, running_copy_pod
 from etcd_operator.controllers.migration.plan.cutover import enforce_deadline, plan_fenced_phase
 from etcd_operator.controllers.migration.plan.findings import find_unreadable_object
@@ -19,11 +19,12 @@ from etcd_operator.controllers.migration.plan.helpers import delete_binding, del
 from etcd_operator.controllers.migration.plan.preflight import plan_preflight, refuse_cutover, start_cutover
 from etcd_operator.controllers.migration.plan.prepare import plan_preparing
 from etcd_operator.controllers.migration.plan.record import delete_record
-from etcd_operator.controllers.migration.plan.steps import Patch, Plan, Step, abort, delete_object, enter
+from etcd_operator.controllers.migration.plan.steps import Plan, abort, delete_object, enter
 from etcd_operator.controllers.migration.plan.switch import plan_completed, plan_switching
 from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER
 from etcd_operator.core.migration.reasons import MigrationReason
+from etcd_operator.core.steps import Step, update_metadata
 
 #: The phases in which the checks run. None is that of a new object.
 CHECK_PHASES = (None, "Checking", "Blocked", "ReadyForCutover", "Preparing")
@@ -113,17 +114,7 @@ def _update_finalizer(observed: Observation) -> tuple[Step, ...]:
     """
     if observed.is_terminating or observed.rejection:
         return ()
-    return _set_finalizer(observed.migration, wanted=_needs_finalizer(observed))
-
-
-def _set_finalizer(migration: EtcdMigration, *, wanted: bool) -> tuple[Step, ...]:
-    if wanted == (MIGRATION_FINALIZER in migration.metadata.finalizers):
-        return ()
-    finalizers = [name for name in migration.metadata.finalizers if name != MIGRATION_FINALIZER]
-    if wanted:
-        finalizers.append(MIGRATION_FINALIZER)
-    changes = {"metadata": {"resourceVersion": migration.metadata.resource_version, "finalizers": finalizers}}
-    return (Patch(migration.kind, migration.metadata, changes),)
+    return update_metadata(observed.migration, finalizers={MIGRATION_FINALIZER: _needs_finalizer(observed)})
 
 
 def _delays_deletion(observed: Observation) -> bool:
@@ -143,4 +134,4 @@ def _finalize(observed: Observation) -> Plan:
         steps += delete_binding(observed)
     if observed.status.opened_at:
         steps += delete_record(observed)
-    return Plan(steps=steps or _set_finalizer(observed.migration, wanted=False))
+    return Plan(steps=steps or update_metadata(observed.migration, finalizers={MIGRATION_FINALIZER: False}))

@@ -7,93 +7,52 @@ from typing import Any
 from etcd_operator.api.base import ObjectMeta
 from etcd_operator.api.migration import Finding, MigrationPhase
 from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core import steps as base
 from etcd_operator.core.etcd.model import Alarm, Endpoint
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
-from etcd_operator.core.problem import Problem, sentences
-
-
-@dataclass(frozen=True, slots=True)
-class Create:
-    manifest: Manifest
-
-
-@dataclass(frozen=True, slots=True)
-class ApplyPolicy:
-    """Create or update the NetworkPolicy. The pods may work without it, so a rejection blocks nothing."""
-
-    manifest: Manifest
-
-
-@dataclass(frozen=True, slots=True)
-class ApplyRecord:
-    """Create or update the fence record."""
-
-    manifest: Manifest = field(repr=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Patch:
-    """Send a merge patch to the object with this UID."""
-
-    kind: str
-    metadata: ObjectMeta
-    changes: Manifest
-
-
-@dataclass(frozen=True, slots=True)
-class Delete:
-    kind: str
-    name: str
-    uid: str
-    #: Empty for the namespace of the EtcdMigration.
-    namespace: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class FenceTarget:
-    """Raise the alarm that blocks writes to the target EtcdCluster (`core.etcd.fence`)."""
-
-    endpoint: Endpoint
-    fence: Alarm
-
-
-@dataclass(frozen=True, slots=True)
-class OpenTarget:
-    """Disarm the alarm that blocks writes to the target EtcdCluster."""
-
-    endpoint: Endpoint
-    fence: Alarm
-
-
-@dataclass(frozen=True, slots=True)
-class LiftSource:
-    """Disarm the source's fence from the operator's process, because no pod can start."""
-
-    endpoint: Endpoint
-    fence: Alarm
-
-
-Step = Create | ApplyPolicy | ApplyRecord | Patch | Delete | FenceTarget | OpenTarget | LiftSource
+from etcd_operator.core.problem import sentences
+from etcd_operator.core.steps import CustomResource, Delete, MergePatch, Step
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Plan:
-    """What one reconcile does. A step never depends on `changes`, because the status write can fail.
+class FenceStep(Step):
+    """A request about the fence (`core.etcd.fence`) to the member at `endpoint`."""
 
-    Attributes:
-        changes: New values for fields of the status.
-        steps: Independent writes. Each is attempted even if an earlier one fails.
-        waiting: What the phase waits for, as a sentence.
-        problem: What needs the user's attention.
-        requeue_after: Seconds until the next reconcile without an event. None uses the default of the phase.
-    """
+    endpoint: Endpoint
+    fence: Alarm
 
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FenceTarget(FenceStep):
+    """Raise the alarm that blocks writes to the target EtcdCluster."""
+
+    def action(self) -> str:
+        return "fence the target"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OpenTarget(FenceStep):
+    """Disarm the alarm that blocks writes to the target EtcdCluster."""
+
+    def action(self) -> str:
+        return "open the target"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LiftSource(FenceStep):
+    """Disarm the source's fence from the operator's process, because no pod can start."""
+
+    def action(self) -> str:
+        return "lift the source's fence"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Plan(base.Plan):
+    """Each step is attempted even if an earlier one fails. None depends on `changes`, as the status write can fail."""
+
+    #: New values for fields of the status.
     changes: Mapping[str, Any] = field(default_factory=dict)
-    steps: tuple[Step, ...] = ()
-    waiting: str = ""
-    problem: Problem | None = None
-    requeue_after: float | None = None
 
 
 def enter(phase: MigrationPhase, **changes: Any) -> Plan:
@@ -109,9 +68,15 @@ def abort(observed: Observation, reason: str, *messages: str) -> Plan:
 
 def delete_object(kind: str, live: KubeObject | None) -> tuple[Step, ...]:
     """Delete an object unless it is missing or terminating."""
-    return () if live is None or live.is_terminating else (Delete(kind, live.name, live.uid),)
+    return () if live is None or live.is_terminating else (Delete(kind=kind, name=live.name, uid=live.uid),)
 
 
 def delete_resource(kind: str, metadata: ObjectMeta) -> tuple[Step, ...]:
     """Delete one of the operator's resources unless it is terminating."""
-    return () if metadata.deletion_timestamp else (Delete(kind, metadata.name, metadata.uid),)
+    return () if metadata.deletion_timestamp else (Delete(kind=kind, name=metadata.name, uid=metadata.uid),)
+
+
+def patch_resource(resource: CustomResource, body: Manifest) -> Step:
+    """Send a merge patch to one of the operator's resources, unless it is gone or was recreated."""
+    metadata = resource.metadata
+    return MergePatch(kind=resource.kind, name=metadata.name, uid=metadata.uid, body=body, may_be_gone=True)

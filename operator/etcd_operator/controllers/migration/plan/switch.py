@@ -15,13 +15,14 @@ from etcd_operator.controllers.migration.plan.helpers import (
     standby_instructions,
 )
 from etcd_operator.controllers.migration.plan.record import delete_record, withdraw_lift_command
-from etcd_operator.controllers.migration.plan.steps import OpenTarget, Plan, Step, abort, enter
+from etcd_operator.controllers.migration.plan.steps import OpenTarget, Plan, abort, enter
 from etcd_operator.controllers.migration.plan.verify import compare, lease_pods
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Step
 
 #: All API servers restart at once, so the binding's report that it cannot reach them is expected for this long.
 _API_SERVER_RESTART_GRACE_PERIOD = timedelta(minutes=1)
@@ -61,7 +62,7 @@ def plan_switching(observed: Observation) -> Plan:
     if proof.cluster_id != observed.copy_cluster_id:
         return enter("Switching", verification=proof)  # A quorum recovery has changed the ID.
     withdrawal = _update_record(observed, withdraw_lift_command(observed))
-    return withdrawal or Plan(steps=(OpenTarget(observed.target.endpoint, observed.fence),))
+    return withdrawal or Plan(steps=(OpenTarget(endpoint=observed.target.endpoint, fence=observed.fence),))
 
 
 def _update_record(observed: Observation, steps: tuple[Step, ...]) -> Plan | None:

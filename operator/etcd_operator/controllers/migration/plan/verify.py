@@ -17,7 +17,6 @@ from etcd_operator.controllers.migration.plan.helpers import (
     find_start_problem,
     start_pod,
 )
-from etcd_operator.controllers.migration.plan.steps import Step
 from etcd_operator.controllers.migration.resources import source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.pod import Purpose
@@ -27,6 +26,7 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import LeasesTask, VerifyResult, VerifyTask, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Step
 
 #: An older proof is not used, because the user may have disarmed the source's fence while the operator was down.
 MAX_PROOF_AGE = timedelta(seconds=30)

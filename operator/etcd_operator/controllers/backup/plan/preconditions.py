@@ -3,14 +3,13 @@
 Except for an invalid recipient, no problem is permanent: the backup starts as soon as the cause is fixed.
 """
 
-from etcd_operator.controllers.backup.resources import job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.helper.settings import has_outdated_settings, helper_problems
+from etcd_operator.core.helper.settings import helper_problems
 from etcd_operator.core.helper.status import describe_start_problem, helper_status
 from etcd_operator.core.kube.names import BACKUP_ID
 from etcd_operator.core.problem import Problem, sentences
@@ -105,10 +104,3 @@ def find_pod_problem(observed: Observation) -> Problem | None:
         return None  # The pod has already failed, and is about to end.
     message = describe_start_problem(pod, observed.warnings, observed.at)
     return Problem(reason=BackupReason.POD_PENDING, message=message) if message else None
-
-
-def is_job_outdated(observed: Observation) -> bool:
-    """Whether the Job must be recreated to apply changed settings. A running pod is never interrupted."""
-    if observed.job is None or observed.job.is_terminating or not observed.is_waiting_for_pod:
-        return False
-    return has_outdated_settings(observed.job, job_settings(observed.backup, observed.cluster))

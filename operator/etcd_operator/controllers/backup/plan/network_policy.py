@@ -3,17 +3,12 @@
 Each Job has its own NetworkPolicy, because a stored backup can be looked up or deleted without an EtcdCluster.
 """
 
-from contextlib import suppress
-
 from etcd_operator.api.cluster.access import AccessSpec
-from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Forbidden, Invalid
-from etcd_operator.clients.kube.events import EventRecorder
-from etcd_operator.clients.kube.resources import NETWORKPOLICIES
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.settings import HELPER_CONTAINER
+from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, selector_labels
 from etcd_operator.core.kube.network_policy import (
@@ -25,7 +20,15 @@ from etcd_operator.core.kube.network_policy import (
     pods,
     policy_spec,
 )
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.steps import ApplyPolicy, Delete, Step
+
+_EGRESS_NOT_GRANTED = Event(
+    type="Normal",
+    reason="EgressNotGranted",
+    message="The NetworkPolicy of the backup Job has no egress rules, because they would let the pod's additional "
+    "containers reach any destination. If the namespace denies egress by default, list the object store in "
+    "spec.access.backupsTo of the EtcdCluster.",
+)
 
 
 def build_job_policy(observed: Observation, job: Manifest, operator_namespace: str) -> Manifest | None:
@@ -65,37 +68,15 @@ def _leaves_egress_to_namespace(observed: Observation) -> bool:
     return bool(containers - {HELPER_CONTAINER} or pod.get("initContainers"))
 
 
-class JobPolicies:
-    """Creates and deletes the policies. A rejected write does not block the Job, which may not need a policy."""
+def apply_policy(observed: Observation, job: Manifest) -> tuple[Step, ...]:
+    """Apply the policy of a Job that is about to be created. The EtcdBackup owns it."""
+    policy = build_job_policy(observed, job, observed.operator_namespace)
+    if policy is None:
+        return ()
+    event = _EGRESS_NOT_GRANTED if _leaves_egress_to_namespace(observed) else None
+    return (ApplyPolicy(manifest=policy, event=event),)
 
-    def __init__(self, kube: Kube, events: EventRecorder, operator_namespace: str) -> None:
-        self._kube = kube
-        self._events = events
-        self._operator_namespace = operator_namespace
 
-    async def apply(self, observed: Observation, job: Manifest) -> None:
-        """Apply the policy of a Job that is about to be created. The EtcdBackup owns it."""
-        policy = build_job_policy(observed, job, self._operator_namespace)
-        if policy is None:
-            return
-        if _leaves_egress_to_namespace(observed):
-            message = (
-                "The NetworkPolicy of the backup Job has no egress rules, because they would let the pod's additional "
-                "containers reach any destination. If the namespace denies egress by default, list the object store in "
-                "spec.access.backupsTo of the EtcdCluster."
-            )
-            self._events.emit(observed.raw, "Normal", "EgressNotGranted", message)
-        try:
-            await self._kube.apply(policy)
-        except (Forbidden, Invalid) as error:
-            message = (
-                f"The API server rejected NetworkPolicy {policy['metadata']['name']}: {sentences(error.message)} "
-                "If the namespace denies traffic by default, the Job fails until another policy allows its traffic."
-            )
-            self._events.emit(observed.raw, "Warning", "NetworkPolicyRejected", message)
-
-    async def delete(self, observed: Observation) -> None:
-        """Delete the policy of the finished save Job, so that retained backups do not accumulate policies."""
-        backup = observed.backup
-        with suppress(Forbidden, Invalid):  # The garbage collector deletes it with the EtcdBackup.
-            await self._kube.delete(NETWORKPOLICIES, backup.metadata.namespace, job_name(backup, "save"))
+def delete_policy(observed: Observation) -> Step:
+    """Delete the policy of the finished save Job, so that retained backups do not accumulate policies."""
+    return Delete(kind="NetworkPolicy", name=job_name(observed.backup, "save"), is_optional=True)

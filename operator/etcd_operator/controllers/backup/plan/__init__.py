@@ -1,0 +1,1 @@
+"""Decides the steps of an EtcdBackup. No function here does I/O."""

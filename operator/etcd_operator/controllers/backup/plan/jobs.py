@@ -1,0 +1,34 @@
+"""The steps that stop the Job that saves or deletes a backup, or one of its pods."""
+
+from etcd_operator.controllers.backup.resources import job_settings
+from etcd_operator.controllers.backup.state import Observation
+from etcd_operator.core.helper.settings import has_outdated_settings
+from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.steps import Delete, MergePatch, Step
+
+#: An `activeDeadlineSeconds` so short that it has already passed for any pod that has run a container.
+_EXPIRED_DEADLINE_SECONDS = 1
+
+
+def unblock_job(observed: Observation) -> tuple[Step, ...]:
+    """Stop a pod whose task failed but whose sidecar still runs, or delete a waiting Job with outdated settings."""
+    pod = observed.lingering_pod
+    if pod and pod.spec.get("activeDeadlineSeconds") != _EXPIRED_DEADLINE_SECONDS:
+        # The kubelet stops the sidecars and fails the pod. Unlike a deletion, this keeps the error and the logs.
+        body = {"spec": {"activeDeadlineSeconds": _EXPIRED_DEADLINE_SECONDS}}
+        return (MergePatch(kind="Pod", name=pod.name, uid=pod.uid, body=body, may_be_gone=True),)
+    return delete_job(observed.job) if _is_job_outdated(observed) else ()
+
+
+def delete_job(job: KubeObject | None) -> tuple[Step, ...]:
+    """Delete a Job in the foreground, so that it exists until its pods are gone and none of them can still write."""
+    if job is None or job.is_terminating:
+        return ()
+    return (Delete(kind="Job", name=job.name, propagation="Foreground"),)
+
+
+def _is_job_outdated(observed: Observation) -> bool:
+    """Whether the Job must be recreated to apply changed settings. A running pod is never interrupted."""
+    if observed.job is None or observed.job.is_terminating or not observed.is_waiting_for_pod:
+        return False
+    return has_outdated_settings(observed.job, job_settings(observed.backup, observed.cluster))
