@@ -309,7 +309,7 @@ REFUSED: list[tuple[str, dict[str, Any], str]] = [
     ("TargetNotFound", {"target": {"deployment": {"name": "none"}}, "prefix": "/b"}, "Cannot find deployment/none"),
     ("TargetNotFound", {"target": {"statefulSet": {"name": NAME}}, "prefix": "/b"}, f"Cannot find statefulset/{NAME}"),
     (
-        "ContainerNotFound",
+        "TargetNotFound",
         {"target": {"deployment": {"name": NAME, "container": "api"}}, "prefix": "/b"},
         f"Container api does not exist in deployment/{NAME} (found: {NAME})",
     ),

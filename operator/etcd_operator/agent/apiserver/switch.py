@@ -135,7 +135,7 @@ class Switch:
         """Read the node's state, and undo a replacement that stopped before it wrote the manifest."""
         text = self.files.read(STATIC_POD_PATH)
         if text is None:
-            raise RefusedError(Reason.MANIFEST_MISSING, f"The file {STATIC_POD_PATH} does not exist on the node.")
+            raise RefusedError(Reason.FILES_UNREADABLE, f"The file {STATIC_POD_PATH} does not exist on the node.")
         pod = static_pod.read(text)
         desired = static_pod.apply_task(pod, self.task)
         return NodeState(text=text, pod=pod, desired=desired, pending=self._recover_pending(digest(text)))

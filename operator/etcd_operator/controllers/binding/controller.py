@@ -247,7 +247,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
                 problem = replace(_rejected(error), transient=isinstance(error, Unavailable))
             else:
                 return True
-        may_recover = problem is None or (problem.transient and problem.reason != Reason.KUBECONFIG_NOT_FOUND)
+        may_recover = problem is None or (problem.transient and problem.reason != Reason.KUBECONFIG_INVALID)
         deleted_at = observed.binding.metadata.deletion_timestamp or observed.at
         if may_recover and observed.at - deleted_at < WITHDRAWAL_TIMEOUT:
             return False

@@ -27,9 +27,6 @@ class Reason(StrEnum):
 
     # The API servers in `spec.target` cannot be found or configured.
     TARGET_NOT_FOUND = "TargetNotFound"
-    CONTAINER_NOT_FOUND = "ContainerNotFound"
-    CONTROL_PLANE_NOT_FOUND = "ControlPlaneNotFound"
-    KUBECONFIG_NOT_FOUND = "KubeconfigNotFound"
     KUBECONFIG_INVALID = "KubeconfigInvalid"
     KUBECONFIG_FORBIDDEN = "KubeconfigForbidden"
     API_SERVER_UNREACHABLE = "ApiServerUnreachable"
@@ -64,7 +61,6 @@ class Reason(StrEnum):
     AGENT_FAILED = "AgentFailed"
     TASK_INVALID = "TaskInvalid"
     RECORD_UNREADABLE = "RecordUnreadable"
-    MANIFEST_MISSING = "ManifestMissing"
     MANIFEST_CHANGED = "ManifestChanged"
     FILES_UNREADABLE = "FilesUnreadable"
     API_SERVER_NOT_READY = "ApiServerNotReady"
@@ -72,11 +68,8 @@ class Reason(StrEnum):
     ORIGINAL_ETCD_RETIRED = "OriginalEtcdRetired"
 
     # The control plane is not ready for the cutover of a migration.
-    PREFIX_MISMATCH = "PrefixMismatch"
     ALREADY_BOUND = "AlreadyBound"
-    AGENT_MISSING = "AgentMissing"
-    AGENT_NOT_RESPONDING = "AgentNotResponding"
-    SETTINGS_CHANGED = "SettingsChanged"
+    AGENT_OUTDATED = "AgentOutdated"
     FENCE_UNCONFIRMED = "FenceUnconfirmed"
 
 

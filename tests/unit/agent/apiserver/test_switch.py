@@ -370,7 +370,7 @@ def test_externally_changed_manifest_is_refused(node: Node) -> None:
 
 def test_missing_manifest_is_refused(node: Node) -> None:
     node.files.path(STATIC_POD_PATH).unlink()
-    assert switch(node).reason == "ManifestMissing"
+    assert switch(node).reason == "FilesUnreadable"
     assert node.files.read(STATIC_POD_PATH) is None
 
 

@@ -419,8 +419,8 @@ FOREIGN = static_pod(*LOCAL, annotations={client_config.BOUND_BY: "ns/other"})
     [
         (observe_nodes(cluster=exposed_cluster(service="ClusterIP")), "ClusterNotExposed"),
         (observe_nodes(binding=binding(target=TARGET, endpoints="Members")), "ClusterNotExposed"),
-        (observe_nodes(), "ControlPlaneNotFound"),
-        (observe_nodes(ControlPlaneNode(name="n1", ready=True, api_server=None, agent=None)), "ControlPlaneNotFound"),
+        (observe_nodes(), "TargetNotFound"),
+        (observe_nodes(ControlPlaneNode(name="n1", ready=True, api_server=None, agent=None)), "TargetNotFound"),
         (observe_nodes(node("n1"), agent_image=""), "AgentImageUnknown"),
         (observe_nodes(node("n1", static_pod("--etcd-servers-overrides=/events#https://x:2379"))), "OverridesSet"),
         (observe_nodes(node("n1", static_pod("--etcd-servers"))), "ArgumentsUnreadable"),

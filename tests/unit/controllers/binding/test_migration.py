@@ -246,7 +246,7 @@ def set_extra_argument(migration: Migration) -> None:
         (become_host, "HostCluster"),
         (set_extra_argument, "OverridesSet"),
         (serve(*LOCAL, "--etcd-servers-overrides=/events#https://a"), "OverridesSet"),
-        (serve(*LOCAL, "--etcd-prefix=/other"), "PrefixMismatch"),
+        (serve(*LOCAL, "--etcd-prefix=/other"), "InvalidSpec"),
         (serve(*LOCAL, ready=False), "ApiServerNotReady"),
         (serve(*LOCAL, node="unlabeled"), "SplitBrainRisk"),
         (serve(f"--etcd-servers={URLS[0]}"), "AlreadyBound"),
@@ -336,7 +336,7 @@ def test_changed_settings_are_reported_and_the_agents_stay(standby: Migration, c
     else:
         standby.host.put("Secret", "a-client", hosted.secret(hosted.ACCESS | {changed: b"new"}))
     standby.run()
-    assert standby.verdict == ("False", "SettingsChanged")
+    assert standby.verdict == ("False", "AgentOutdated")
     assert repr(standby.tenant.agents()) == before
 
 
@@ -346,10 +346,10 @@ def test_silent_agent_is_never_confirmed_and_soon_fails(standby: Migration, is_f
         standby.fence()
     standby.tenant.down.add("n2")
     standby.run(1)
-    assert standby.verdict == ("Unknown", "AgentNotResponding")
+    assert standby.verdict == ("Unknown", "AgentStuck")
     standby.seconds += RESPONSE_GRACE_SECONDS
     standby.run(2)
-    assert (standby.verdict, standby.states) == (("False", "AgentNotResponding"), ["Waiting", "Failed", "Waiting"])
+    assert (standby.verdict, standby.states) == (("False", "AgentStuck"), ["Waiting", "Failed", "Waiting"])
 
 
 def test_unreachable_api_server_is_never_confirmed_and_soon_fails(standby: Migration) -> None:
@@ -403,7 +403,7 @@ def test_new_node_gets_an_agent_unless_the_target_is_fenced(standby: Migration) 
     standby.fence()
     standby.monkeypatch.delitem(standby.tenant.objects, ("Node", None, "n4"))
     standby.run(1)
-    assert standby.verdict == ("False", "AgentMissing")
+    assert standby.verdict == ("False", "AgentOutdated")
 
 
 def test_node_that_is_down_keeps_its_agent_and_switches_later(standby: Migration) -> None:
@@ -422,7 +422,7 @@ def test_node_that_is_down_keeps_its_agent_and_switches_later(standby: Migration
 
 
 def test_failed_agent_is_replaced_after_another_node_has_switched(standby: Migration) -> None:
-    standby.tenant.fail("n3", Result(result="Refused", reason=Reason.MANIFEST_MISSING, message="Gone."))
+    standby.tenant.fail("n3", Result(result="Refused", reason=Reason.FILES_UNREADABLE, message="Gone."))
     standby.open()
     standby.run()
     assert standby.states == ["Switched", "Switched", "Failed"]

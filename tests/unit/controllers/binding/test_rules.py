@@ -332,7 +332,7 @@ def with_reservation(source: ApiServerBinding) -> ApiServerBinding:
         pytest.param({"workload": None}, "TargetNotFound", id="no workload"),
         pytest.param(
             {"binding": binding(target={"deployment": {"name": "api", "container": "x"}})},
-            "ContainerNotFound",
+            "TargetNotFound",
             id="no such container",
         ),
         pytest.param({"other_bindings": (competing_binding("/registry"),)}, "PrefixConflict", id="the same prefix"),

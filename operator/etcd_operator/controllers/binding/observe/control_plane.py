@@ -91,7 +91,7 @@ class ControlPlanes:
         secret = await self._kube.get(SECRETS, metadata.namespace, reference.name)
         if secret is None:
             return Problem(
-                reason=Reason.KUBECONFIG_NOT_FOUND,
+                reason=Reason.KUBECONFIG_INVALID,
                 message=f"Cannot find the kubeconfig Secret {reference.name} in namespace {metadata.namespace}.",
                 transient=True,
             )

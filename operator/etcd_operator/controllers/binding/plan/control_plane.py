@@ -115,12 +115,12 @@ def check_nodes_exist(observed: Observation, desired: EtcdClientConfig | None) -
         if observed.binding.migration:
             remedy = "Correct spec.kubeadm.nodeSelector of the EtcdMigration."
         return Problem(
-            reason=Reason.CONTROL_PLANE_NOT_FOUND,
+            reason=Reason.TARGET_NOT_FOUND,
             message=f"No node in the target cluster has the labels {labels}. {remedy}",
         )
     if not any(node.api_server for node in observed.nodes):
         return Problem(
-            reason=Reason.CONTROL_PLANE_NOT_FOUND,
+            reason=Reason.TARGET_NOT_FOUND,
             message="No kube-apiserver static pod runs on the nodes"
             f" {', '.join(node.name for node in observed.nodes)}. The operator looks in kube-system for the labels"
             " component=kube-apiserver and tier=control-plane.",

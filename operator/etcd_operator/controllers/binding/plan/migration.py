@@ -191,7 +191,7 @@ def _find_problem(observed: Observation, migration: BindingMigration) -> Problem
         _, prefix = arguments.servers_and_prefix(container)
         if prefix != observed.binding.spec.prefix:
             return Problem(
-                reason=Reason.PREFIX_MISMATCH,
+                reason=Reason.INVALID_SPEC,
                 message=f"The API server on {location} stores its objects under {prefix}, not under"
                 f" {observed.binding.spec.prefix}. Set spec.kubeadm.prefix of the EtcdMigration to {prefix}.",
             )
@@ -282,7 +282,7 @@ def _plan_node_before_opening(
                 f"Node {node.name} has no agent to switch its API server, and none can be started during the cutover."
                 " Finish adding or repairing control plane nodes, then repeat the cutover."
             )
-            return _NodePlan("Failed", problem=Problem(reason=Reason.AGENT_MISSING, message=message))
+            return _NodePlan("Failed", problem=Problem(reason=Reason.AGENT_OUTDATED, message=message))
         problem = _check_ready(node)
         return _NodePlan("Pending", problem=problem) if problem else _plan_start(node, start)
     if has_finished(agent):
@@ -292,7 +292,7 @@ def _plan_node_before_opening(
             f"The addresses or certificates of {cluster_name(observed)} changed after the agent on node {node.name}"
             " had started. Wait until the cluster is ready, then repeat the cutover."
         )
-        return _NodePlan("Failed", problem=Problem(reason=Reason.SETTINGS_CHANGED, message=message))
+        return _NodePlan("Failed", problem=Problem(reason=Reason.AGENT_OUTDATED, message=message))
     if node.heartbeat is None:
         return _plan_unresponsive(observed, node, agent, is_overdue=is_overdue)
     plan = _plan_running(node)
@@ -394,7 +394,7 @@ def _plan_unresponsive(observed: Observation, node: ControlPlaneNode, agent: Pod
         )
         return _NodePlan("Pending", problem=Problem(reason=Reason.AGENT_STUCK, message=message))
     message = f"{pod} does not report, so its API server would not switch. Check the node, then repeat the cutover."
-    problem = Problem(reason=Reason.AGENT_NOT_RESPONDING, message=message)
+    problem = Problem(reason=Reason.AGENT_STUCK, message=message)
     if is_overdue:
         return _NodePlan("Failed", problem=problem, is_unresponsive=True)
     return _NodePlan(previous, waiting_for=problem, is_unresponsive=True)

@@ -259,7 +259,7 @@ def _check_target_exists(observed: Observation, desired: EtcdClientConfig | None
         )
     container_names = ", ".join(container["name"] for container in observed.workload.template.spec["containers"])
     return Problem(
-        reason=Reason.CONTAINER_NOT_FOUND,
+        reason=Reason.TARGET_NOT_FOUND,
         message=f"Container {observed.target.container} does not exist in {target} (found: {container_names})."
         " Recreate the binding with the correct container in spec.target.",
     )
