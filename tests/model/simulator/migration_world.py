@@ -138,7 +138,7 @@ class MigrationWorld(World):
         if binding is None:
             return
         generation = binding["metadata"]["generation"]
-        instructions = binding["metadata"]["annotations"].get(MIGRATION_INSTRUCTIONS)
+        instructions = binding["metadata"].get("annotations", {}).get(MIGRATION_INSTRUCTIONS)
         status: Manifest = {"observedGeneration": generation, "phase": "Bound", "clusterUID": "guest"}
         if instructions:
             verdict = {
