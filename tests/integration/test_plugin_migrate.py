@@ -90,7 +90,7 @@ def test_start_keeps_a_secret_of_the_user(plugin: Plugin, kubectl: Kubectl) -> N
 def test_blocked_migration_is_reported_and_gets_no_cutover(plugin: Plugin, kubectl: Kubectl) -> None:
     with running(plugin, *START, "--timeout", "1m") as output:
         read_until(output, "etcdmigration/m created")
-        report(kubectl, 1, phase="Blocked", blockers=[{"reason": "TargetNotEmpty", "message": "It has keys."}])
+        report(kubectl, 1, phase="Blocked", blockers=[{"reason": "TargetInUse", "message": "It has keys."}])
         text = read_until(output, "error: EtcdMigration m is blocked. It has keys.")
     assert "etcd 3.5.21" in text
     assert_one_line_error(plugin.try_run("migrate", "cutover", "m", "--yes"), "It has keys.")

@@ -414,12 +414,12 @@ async def test_check_reports_each_problem_and_changes_nothing(
         (at(closed), [CheckReason.SOURCE_UNREACHABLE], []),
         (at(source.urls[0].replace("http", "https")), [CheckReason.SOURCE_UNREACHABLE], []),
         (at(closed, *source.urls), [], [CheckReason.MEMBER_UNREACHABLE]),
-        (at(*source.urls, *target.urls), [CheckReason.SEVERAL_CLUSTERS], []),
-        (replace(good, target_cluster_id=await source.cluster_id()), [CheckReason.SOURCE_IS_TARGET], []),
+        (at(*source.urls, *target.urls), [CheckReason.WRONG_ENDPOINTS], []),
+        (replace(good, target_cluster_id=await source.cluster_id()), [CheckReason.WRONG_ENDPOINTS], []),
         (replace(good, target=Connection(endpoints=(closed,))), [CheckReason.TARGET_UNREACHABLE], []),
         (replace(good, own_pod="default/check"), [CheckReason.HOST_CLUSTER], []),
-        (replace(good, kubernetes_uid="uid-2"), [CheckReason.WRONG_KUBERNETES_CLUSTER], []),
-        (replace(good, kubernetes_prefix="/"), [CheckReason.WRONG_KUBERNETES_CLUSTER], []),
+        (replace(good, kubernetes_uid="uid-2"), [CheckReason.WRONG_ENDPOINTS], []),
+        (replace(good, kubernetes_prefix="/"), [CheckReason.WRONG_ENDPOINTS], []),
         (replace(good, kubernetes_prefix="secret/"), [], [CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED]),
     )
     for task, blockers, warnings in cases:
@@ -444,10 +444,10 @@ async def test_source_with_authentication_needs_root(
         await source.enable_auth()
         task = await copy_task(source)
         for folder, reason in (
-            ("", CheckReason.PERMISSION_DENIED),
+            ("", CheckReason.INVALID_CREDENTIALS),
             (source.login_folder("root", "wrong"), CheckReason.INVALID_CREDENTIALS),
             (source.login_folder("root", ""), CheckReason.INVALID_CREDENTIALS),
-            (source.login_folder("app", "secret"), CheckReason.PERMISSION_DENIED),
+            (source.login_folder("app", "secret"), CheckReason.INVALID_CREDENTIALS),
         ):
             connection = replace(source.connection, password_folder=folder)
             assert reasons(await check(CheckTask(source=connection), client)) == ([reason], [])

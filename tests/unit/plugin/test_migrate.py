@@ -117,7 +117,7 @@ def test_cancellation_waits_until_the_source_is_back() -> None:
 def test_report_has_the_facts_and_the_findings() -> None:
     blocked = migration(
         phase="Blocked",
-        blockers=[{"reason": "TargetNotEmpty", "message": "The target has 3 keys."}],
+        blockers=[{"reason": "TargetInUse", "message": "The target has 3 keys."}],
         warnings=[{"reason": "Leases", "message": "Clients hold leases."}],
     )
     text = terminal.render(migration_view(blocked, NOW, "-n team"))
@@ -125,7 +125,7 @@ def test_report_has_the_facts_and_the_findings() -> None:
         "etcd 3.5.21",
         "48Mi",
         "25s",
-        "TargetNotEmpty: The target has 3 keys.",
+        "TargetInUse: The target has 3 keys.",
         "Leases: Clients hold leases.",
     ):
         assert part in text

@@ -64,10 +64,10 @@ def connection_blocker(task: CheckTask, answers: Answers) -> CheckFinding | None
     if len(cluster_ids) > 1:
         examples = " ".join(f"{url} has cluster ID {cluster_id}." for cluster_id, url in cluster_ids.items())
         message = f"The endpoints belong to different etcd clusters. List only the members of one cluster. {examples}"
-        return CheckFinding(reason=CheckReason.SEVERAL_CLUSTERS, message=message)
+        return CheckFinding(reason=CheckReason.WRONG_ENDPOINTS, message=message)
     if task.target_cluster_id in cluster_ids:
         message = "The endpoints belong to the target. Set spec.source.endpoints to the etcd that has the data."
-        return CheckFinding(reason=CheckReason.SOURCE_IS_TARGET, message=message)
+        return CheckFinding(reason=CheckReason.WRONG_ENDPOINTS, message=message)
     return version_blocker([report.version for report in reports_of(answers).values()])
 
 
@@ -98,7 +98,7 @@ def read_blocker(error: EtcdError) -> CheckFinding:
         message = "Only learners of the source respond. Add its voting members to spec.source.endpoints."
         return CheckFinding(reason=CheckReason.SOURCE_UNREACHABLE, message=message)
     if error.kind != ErrorKind.AUTH:
-        return CheckFinding(reason=CheckReason.SOURCE_UNREADABLE, message=f"Cannot read the source: {error}.")
+        return CheckFinding(reason=CheckReason.CHECK_FAILED, message=f"Cannot read the source: {error}.")
     if "authentication failed" in error.detail:
         message = "The source rejected the user name or password. Correct the Secret in spec.source.passwordRef."
         return CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=message)
@@ -106,7 +106,7 @@ def read_blocker(error: EtcdError) -> CheckFinding:
         f"The source requires a user with the role root ({error}). Name a Secret with that user's password in"
         " spec.source.passwordRef, or a Secret with that user's client certificate in spec.source.tlsRef."
     )
-    return CheckFinding(reason=CheckReason.PERMISSION_DENIED, message=message)
+    return CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=message)
 
 
 def advertised_urls(given: Sequence[str], members: MemberList) -> list[str]:
@@ -140,7 +140,7 @@ def endpoint_blocker(answers: Answers, members: MemberList, service_urls: Collec
         " members unready, so it could not reach them to disarm the alarm. Set spec.source.endpoints to the pods' own"
         " addresses, such as POD.HEADLESS-SERVICE.NAMESPACE.svc with publishNotReadyAddresses."
     )
-    return CheckFinding(reason=CheckReason.ONLY_SERVICE_ENDPOINTS, message=message)
+    return CheckFinding(reason=CheckReason.WRONG_ENDPOINTS, message=message)
 
 
 def endpoint_warnings(
@@ -222,7 +222,7 @@ def kubernetes_finding(key: str, stored: bytes | None, uid: str) -> CheckFinding
         f"The source does not hold the data of the Kubernetes cluster in spec.kubeadm: the key {key} {state}."
         " Check spec.source.endpoints, spec.kubeadm.kubeconfigRef and spec.kubeadm.prefix."
     )
-    return CheckFinding(reason=CheckReason.WRONG_KUBERNETES_CLUSTER, message=message)
+    return CheckFinding(reason=CheckReason.WRONG_ENDPOINTS, message=message)
 
 
 def fit_result(result: CheckResult) -> CheckResult:

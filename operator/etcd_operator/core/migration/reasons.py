@@ -17,14 +17,9 @@ class MigrationReason(StrEnum):
     TARGET_NOT_FOUND = "TargetNotFound"
     TARGET_NOT_READY = "TargetNotReady"
     TARGET_UNSUITABLE = "TargetUnsuitable"
-    TARGET_NOT_EMPTY = "TargetNotEmpty"
     TARGET_IN_USE = "TargetInUse"
-    TARGET_TOO_SMALL = "TargetTooSmall"
-    INCOMPATIBLE_VERSION = "IncompatibleVersion"
-    INVALID_SECRET = "InvalidSecret"
     NAME_CONFLICT = "NameConflict"
     IMAGE_UNKNOWN = "ImageUnknown"
-    CHECK_FAILED = "CheckFailed"
     REQUEST_REJECTED = "RequestRejected"
 
     # Warnings

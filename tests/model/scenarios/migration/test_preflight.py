@@ -44,7 +44,7 @@ def _reject_pods(world: MigrationWorld) -> None:
 
 
 BLOCKERS: dict[str, tuple[Callable[[MigrationWorld], object], str]] = {
-    "not empty": (_write_to_target, "TargetNotEmpty"),
+    "not empty": (_write_to_target, "TargetInUse"),
     "missing": (lambda world: world.delete("EtcdCluster", "a"), "TargetNotFound"),
     "paused": (_edit_target(paused=True), "TargetUnsuitable"),
     "hibernated": (_edit_target(hibernation="Enabled"), "TargetUnsuitable"),
@@ -53,13 +53,13 @@ BLOCKERS: dict[str, tuple[Callable[[MigrationWorld], object], str]] = {
     "bound": (_add_binding("api", "a"), "TargetInUse"),
     "claimed": (_start_other_cutover, "TargetInUse"),
     "binding name": (_add_binding("m", "b"), "NameConflict"),
-    "newer source": (_change_source(version="3.8.0"), "IncompatibleVersion"),
-    "small volume": (_edit_target(storage={"size": "200Mi"}), "TargetTooSmall"),
-    "quota": (_change_source(size_bytes=3 * 2**30), "TargetTooSmall"),
+    "newer source": (_change_source(version="3.8.0"), "TargetUnsuitable"),
+    "small volume": (_edit_target(storage={"size": "200Mi"}), "TargetUnsuitable"),
+    "quota": (_change_source(size_bytes=3 * 2**30), "TargetUnsuitable"),
     "locked out": (_change_source(auth_enabled=True), "TargetUnsuitable"),
     "unreachable": (_change_source(is_reachable=False), "SourceUnreachable"),
-    "no Secret": (lambda world: world.delete("Secret", "old"), "InvalidSecret"),
-    "no key": (lambda world: world.edit("Secret", "old", {"data": {"tls.key": None}}), "InvalidSecret"),
+    "no Secret": (lambda world: world.delete("Secret", "old"), "InvalidCredentials"),
+    "no key": (lambda world: world.edit("Secret", "old", {"data": {"tls.key": None}}), "InvalidCredentials"),
     "check crashes": (lambda world: world.pods.failures.update({"migration-check": 9}), "CheckFailed"),
     "pod rejected": (_reject_pods, "RequestRejected"),
     "node down": (lambda world: setattr(world, "is_guest_node_down", True), "NodeDown"),
@@ -179,7 +179,7 @@ def test_key_that_is_written_just_before_the_fence_aborts_the_cutover() -> None:
 
     world.operator.kube.before_write = write_before_the_fence
     world.run_to("Aborted")
-    assert world.condition("Degraded") == ("True", "TargetNotEmpty")
+    assert world.condition("Degraded") == ("True", "TargetInUse")
     assert not world.etcd.processes["a-0"].data.applied.alarms
     assert "migration-copy" not in world.pods.started
 

@@ -73,7 +73,7 @@ def test_pods_behind_a_service_are_preferred() -> None:
 
 
 def test_source_behind_only_a_service_is_blocked() -> None:
-    assert findings([SERVICE], {SERVICE: report(0), pod(0): DOWN}, 1) == [CheckReason.ONLY_SERVICE_ENDPOINTS]
+    assert findings([SERVICE], {SERVICE: report(0), pod(0): DOWN}, 1) == [CheckReason.WRONG_ENDPOINTS]
 
 
 async def test_service_is_recognized_by_any_name_or_its_address(monkeypatch: pytest.MonkeyPatch) -> None:

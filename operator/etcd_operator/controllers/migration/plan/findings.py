@@ -14,7 +14,7 @@ from etcd_operator.api.units import Duration, Quantity
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.migration.protocol import SourceFacts
+from etcd_operator.core.migration.protocol import CheckReason, SourceFacts
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, list_names, sentences
 from etcd_operator.core.snapshot.space import required_bytes
@@ -29,7 +29,7 @@ _QUOTA_WARNING_FRACTION = 0.8
 _TIMEOUT_MARGIN_FACTOR = 4
 
 
-def _problem(reason: MigrationReason, *messages: str | None, transient: bool = False) -> Problem:
+def _problem(reason: str, *messages: str | None, transient: bool = False) -> Problem:
     return Problem(reason=reason, message=sentences(*messages), transient=transient)
 
 
@@ -58,9 +58,9 @@ def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
         subject = f"Secret {reference.name} in spec.source.{field}"
         secret = observed.secrets.get(reference.name)
         if secret is None:
-            yield _problem(MigrationReason.INVALID_SECRET, f"{subject} does not exist. Create it in this namespace.")
+            yield _problem(CheckReason.INVALID_CREDENTIALS, f"{subject} does not exist. Create it in this namespace.")
         elif missing := sorted(_required_keys(field, secret.keys) - secret.keys):
-            yield _problem(MigrationReason.INVALID_SECRET, f"{subject} is incomplete. Add {' and '.join(missing)}.")
+            yield _problem(CheckReason.INVALID_CREDENTIALS, f"{subject} is incomplete. Add {' and '.join(missing)}.")
 
 
 def _required_keys(field: str, keys: frozenset[str]) -> set[str]:
@@ -88,7 +88,7 @@ def find_target_blockers(observed: Observation) -> Iterator[Problem]:
         yield _problem(MigrationReason.TARGET_IN_USE, message)
     if observed.target and observed.target.keys:
         message = f"EtcdCluster {name} is not empty. A migration replaces all its data. Migrate to a new EtcdCluster."
-        yield _problem(MigrationReason.TARGET_NOT_EMPTY, message)
+        yield _problem(MigrationReason.TARGET_IN_USE, message)
     if cause := _describe_unsuitable_spec(cluster):
         yield _problem(MigrationReason.TARGET_UNSUITABLE, f"EtcdCluster {name} {cause}")
     elif cause := _describe_unready_target(observed, cluster):
@@ -128,7 +128,7 @@ def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Prob
             f"The source runs etcd {facts.version}, and EtcdCluster {name} runs {version}. The target must not "
             "have an older minor version. Increase its spec.version."
         )
-        yield _problem(MigrationReason.INCOMPATIBLE_VERSION, message)
+        yield _problem(MigrationReason.TARGET_UNSUITABLE, message)
     size = Quantity.from_bytes(facts.size_bytes)
     quota = cluster.spec.options.quota_backend_bytes
     advice = ""
@@ -139,14 +139,14 @@ def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Prob
             f"The source's database has {size}, and the quota of EtcdCluster {name} is {quota}. "
             "Increase its spec.options.quotaBackendBytes."
         )
-        yield _problem(MigrationReason.TARGET_TOO_SMALL, message, advice)
+        yield _problem(MigrationReason.TARGET_UNSUITABLE, message, advice)
     needed_bytes = required_bytes(facts.size_bytes)
     if needed_bytes > cluster.spec.storage.size.bytes:
         message = (
             f"Restoring {size} needs about {Quantity.from_bytes(needed_bytes)} on each volume, and EtcdCluster "
             f"{name} has {cluster.spec.storage.size}. Increase its spec.storage.size."
         )
-        yield _problem(MigrationReason.TARGET_TOO_SMALL, message, advice)
+        yield _problem(MigrationReason.TARGET_UNSUITABLE, message, advice)
     if facts.auth_enabled and cluster.spec.tls.client.mode == "Disabled":
         message = (
             f"EtcdCluster {name} has no client TLS, and the copy keeps the source's authentication. The operator "

@@ -215,7 +215,7 @@ def _evaluate_check(observed: Observation, pod: Pod) -> Preflight:
     if result is None or not (result.facts or result.blockers):
         failure = failure_of(pod)
         message = sentences("The check of the source failed", failure.message if failure else "It reported no result")
-        return Preflight(blockers=(Problem(reason=MigrationReason.CHECK_FAILED, message=message),))
+        return Preflight(blockers=(Problem(reason=CheckReason.CHECK_FAILED, message=message),))
     cluster, facts = observed.cluster, result.facts
     assert cluster is not None
     blockers = []
