@@ -121,6 +121,7 @@ nav:
       - troubleshooting/alerts.md
       - how-to/support-report.md
   - Reference:
+      - reference/glossary.md
       - API:
           - reference/etcdcluster.md
           - reference/etcdbackup.md

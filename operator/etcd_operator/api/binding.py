@@ -1,8 +1,4 @@
-"""The ApiServerBinding resource, from which `crds/apiserverbindings.yaml` is generated.
-
-The target of a binding is the kube-apiserver that it configures. An agent is a pod that edits the kube-apiserver
-manifest on one kubeadm node. A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
-"""
+"""The ApiServerBinding resource, from which `crds/apiserverbindings.yaml` is generated."""
 
 from typing import Annotated, Any, ClassVar, Literal
 

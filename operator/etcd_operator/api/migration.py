@@ -1,9 +1,4 @@
-"""The EtcdMigration resource, from which `crds/etcdmigrations.yaml` is generated.
-
-A migration copies an existing etcd cluster (the source) into an empty EtcdCluster (the target). The cutover is the part
-that stops writes to the source, copies the data and lets the target accept writes. Writes are stopped with a fence,
-which is an etcd alarm (see `core.etcd.fence`). Lifting a fence disarms that alarm.
-"""
+"""The EtcdMigration resource, from which `crds/etcdmigrations.yaml` is generated."""
 
 from typing import Annotated, ClassVar, Literal
 

@@ -1,7 +1,4 @@
-"""`kubectl etcd migrate`, which moves a running etcd into an EtcdCluster.
-
-`kubectl_etcd.model.migrations` defines the terms source, target, cutover and fence.
-"""
+"""`kubectl etcd migrate`, which moves a running etcd into an EtcdCluster."""
 
 import json
 from dataclasses import replace

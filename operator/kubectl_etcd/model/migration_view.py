@@ -1,7 +1,4 @@
-"""Lays out the output of `kubectl etcd migrate status`. `migrate start` prints the same view after its checks.
-
-`kubectl_etcd.model.migrations` defines the terms source, target, cutover and fence.
-"""
+"""Lays out the output of `kubectl etcd migrate status`. `migrate start` prints the same view after its checks."""
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime

@@ -1,9 +1,4 @@
-"""Builds the objects of a migration, and decides when the `migrate` commands stop waiting.
-
-A migration copies a running etcd (the source) into an empty EtcdCluster (the target). The cutover is the step that
-stops writes to the source, copies the data, and lets the target accept writes. The operator stops the writes with a
-fence, which is an etcd alarm (see `core.etcd.fence`). Lifting the fence disarms that alarm.
-"""
+"""Builds the objects of a migration, and decides when the `migrate` commands stop waiting."""
 
 import base64
 from collections.abc import Mapping

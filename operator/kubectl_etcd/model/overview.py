@@ -1,8 +1,4 @@
-"""Holds the objects that `kubectl etcd status` has read, and derives warnings, alarms and next steps from them.
-
-A shard is one of several operator Deployments, each of which manages some of the clusters. An operator rollout restarts
-a cluster's pods to apply an operator upgrade. A fence is an etcd alarm with which a migration blocks writes.
-"""
+"""Holds the objects that `kubectl etcd status` has read, and derives warnings, alarms and next steps from them."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field

@@ -1,8 +1,7 @@
 """Keeps a node's API server from returning to the etcd that it used before a migration, and stops that etcd.
 
-A migration copies the data of the old etcd (the source) to a new one (the target). It blocks writes to both with an
-alarm, the fence (see `core.etcd.fence`), and disarms only the target's alarm when it succeeds. To retire a stacked etcd
-means to remove its static pod from the node.
+A migration leaves the old etcd fenced when it succeeds. To retire a stacked etcd means to remove its static pod from
+the node.
 """
 
 from collections.abc import Collection

@@ -1,8 +1,7 @@
 """Waits until a migration has moved the cluster's data to a new etcd, then switches the node's API server to that etcd.
 
-A migration blocks writes to the old etcd (the source) with an alarm, the fence (see `core.etcd.fence`). It copies the
-data, including the fence, to the new etcd (the target). After verifying the copy, it disarms the target's fence. This
-sequence is the cutover.
+A cutover fences the old etcd (the source) and copies its data, including the fence, to the new etcd (the target). After
+verifying the copy, it opens the target.
 
 While the source is fenced, the Kubernetes API is read-only, so the operator cannot tell the agent when to switch. The
 agent polls both etcd clusters instead. It switches once the target has this cluster's data and no fence, and the source

@@ -1,7 +1,4 @@
-"""Reads the fences in the database of a stopped member (server/storage/schema/alarm.go).
-
-A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
-"""
+"""Reads the fences in the database of a stopped member (server/storage/schema/alarm.go)."""
 
 from pathlib import Path
 

@@ -2,9 +2,8 @@
 
 A blocker is a finding that prevents the migration, and a warning is one that does not. This module does no I/O.
 
-The migration will block writes to the source with an alarm, the fence (see `core.etcd.fence`). Fenced members fail
-their health checks, so a Service or load balancer stops routing to them. Direct URLs, which are a member's own
-addresses, are therefore preferred.
+The migration will fence the source. Fenced members fail their health checks, so a Service or load balancer stops
+routing to them. Direct URLs, which are a member's own addresses, are therefore preferred.
 """
 
 import re

@@ -1,8 +1,7 @@
 """Block writes to the etcd that is being migrated (the source), and save its snapshot. The downtime starts here.
 
-Writes are blocked by an alarm, the fence (see `core.etcd.fence`). This program never disarms the fence, even after a
-failure. Otherwise, a pod that is presumed dead could disarm it after the new cluster has started to accept writes, and
-both clusters would accept writes.
+This program never disarms the fence, even after a failure. Otherwise, a pod that is presumed dead could disarm it after
+the new cluster has started to accept writes, and both clusters would accept writes.
 """
 
 import asyncio

@@ -1,7 +1,4 @@
-"""Checks the alarms of the etcd that is being migrated (the source), and that its data has not changed since the copy.
-
-A fence is the alarm that a migration raises to block writes (see `core.etcd.fence`).
-"""
+"""Checks the alarms of a migration's source, and that its data has not changed since the copy."""
 
 from collections.abc import Sequence
 

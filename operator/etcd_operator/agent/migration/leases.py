@@ -1,8 +1,7 @@
 """Renew leases on a migration's new etcd (the target) for clients that still renew them on the old etcd (the source).
 
-A migration blocks writes with an alarm, the fence (see `core.etcd.fence`). The source still renews leases while it is
-fenced, so a client that has not moved yet believes that it holds its locks. If that client's lease expired on the
-target, another client could take the same lock there.
+The source still renews leases while it is fenced, so a client that has not moved yet believes that it holds its locks.
+If that client's lease expired on the target, another client could take the same lock there.
 """
 
 import asyncio

@@ -1,7 +1,6 @@
 """Let the source of a migration accept writes again, by disarming the migration's fence.
 
-The fence is the alarm that the migration raised to block writes (see `core.etcd.fence`). Unlike `etcdctl alarm disarm`,
-this program leaves all other alarms in place.
+Unlike `etcdctl alarm disarm`, this program leaves all other alarms in place.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Prove that a migration's new etcd (the target) has the same data as the old etcd (the source).
 
-Both clusters must reject writes throughout, because both have the migration's alarm, the fence (see `core.etcd.fence`).
-The source's keys are read while the target is being restored, so that only reading the target adds to the downtime.
+Both clusters must stay fenced throughout. The source's keys are read while the target is being restored, so that only
+reading the target adds to the downtime.
 """
 
 import asyncio

@@ -109,8 +109,7 @@ def _check_backup(path: Path, quota_bytes: int) -> dict[str, Any]:
 def finish(volume: Path, name: str) -> dict[str, Any]:
     """Flush the staged directory to disk, move it to its final name, and return the IDs of the fences in it.
 
-    A fence is an alarm that a migration raises to block writes (see `core.etcd.fence`). The snapshot is deleted first,
-    so that its dirty pages are never written.
+    The snapshot is deleted first, so that its dirty pages are never written.
     """
     folder, target = volume / f"{name}{STAGING_SUFFIX}", volume / name
     (folder / "snapshot.db").unlink()

@@ -18,8 +18,7 @@ AGENT_LABELS = purpose_labels(Purpose.NODE_AGENT)
 CONTAINER = "agent"
 #: Agent pod annotation with the requested image. An admission webhook may rewrite the image in the container spec.
 AGENT_IMAGE_ANNOTATION = f"{GROUP}/image"
-#: Annotation on an agent pod that waits for a migration: the ID of the alarm with which that migration blocks writes
-#: (`core.etcd.fence`). Each cutover attempt has a new ID.
+#: Annotation on an agent pod that waits for a migration: the ID of the fence, which is new for each attempt.
 AGENT_FENCE_ANNOTATION = f"{GROUP}/fence"
 
 _TASK_DIR = "/task"

@@ -1,8 +1,4 @@
-"""The EtcdMigration reconcile loop: observe, plan, execute, update the status.
-
-A cutover blocks writes with an etcd alarm (the fence) while it copies the source etcd into the target EtcdCluster.
-`controllers.migration` defines the other terms.
-"""
+"""The EtcdMigration reconcile loop: observe, plan, execute, update the status."""
 
 from dataclasses import dataclass, field, replace
 from datetime import datetime

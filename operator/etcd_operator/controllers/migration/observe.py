@@ -3,8 +3,7 @@
 The operator connects to the source only if it must lift the fence in a namespace that is being deleted.
 
 All reads bypass the watch cache, because the decision whether the source or the target may accept writes must not rest
-on outdated objects. A fence is an etcd alarm that blocks writes (`core.etcd.fence`). `controllers.migration` defines
-the other terms.
+on outdated objects.
 """
 
 import asyncio

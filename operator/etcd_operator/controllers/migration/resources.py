@@ -1,8 +1,4 @@
-"""Builds the helper pods, the claim, the NetworkPolicy, the EtcdRestore and the ApiServerBinding of a migration.
-
-A fence is an etcd alarm that blocks writes (`core.etcd.fence`). Lifting the fence disarms that alarm on the source. An
-attempt is one try at copying the source into the target EtcdCluster. `controllers.migration` defines the other terms.
-"""
+"""Builds the helper pods, the claim, the NetworkPolicy, the EtcdRestore and the ApiServerBinding of a migration."""
 
 import base64
 import math

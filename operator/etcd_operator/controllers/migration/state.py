@@ -1,9 +1,4 @@
-"""The observed state of an EtcdMigration, which is the only input to its rules and status.
-
-A migration restores a snapshot of the source etcd into the target EtcdCluster. The restored data is called the copy. A
-fence is an etcd alarm that blocks writes (`core.etcd.fence`). The copy is "open" once its fence is disarmed.
-`controllers.migration` defines the other terms.
-"""
+"""The observed state of an EtcdMigration, which is the only input to its rules and status."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

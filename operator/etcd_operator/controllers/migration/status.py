@@ -1,8 +1,4 @@
-"""Computes the status and the events of an EtcdMigration from one observation and its plan.
-
-A fence is an etcd alarm that blocks writes (`core.etcd.fence`). Opening the target disarms the target's fence, and
-lifting disarms the source's fence. `controllers.migration` defines the other terms.
-"""
+"""Computes the status and the events of an EtcdMigration from one observation and its plan."""
 
 from collections.abc import Iterator
 

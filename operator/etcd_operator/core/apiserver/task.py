@@ -1,7 +1,6 @@
 """The JSON task and result that the operator exchanges with the control plane node agent (`agent.apiserver`).
 
-The agent is a pod that edits a node's kube-apiserver manifest to use the target etcd instead of the current one. During
-an EtcdMigration, both etcd clusters have a fence, which is an alarm that blocks writes (`core.etcd.fence`).
+The agent is a pod that edits a node's kube-apiserver manifest to use the target etcd instead of the current one.
 """
 
 import hashlib

@@ -37,7 +37,7 @@ class Purpose(StrEnum):
     CLEANUP = "cleanup"
     #: Inspects the source without changing it. Task: a digest of the check's inputs.
     MIGRATION_CHECK = "migration-check"
-    #: Blocks writes to the source (see `core.etcd.fence`) and saves its snapshot. Task: the attempt ID.
+    #: Fences the source and saves its snapshot. Task: the attempt ID.
     MIGRATION_COPY = "migration-copy"
     #: Renews leases on the target for clients that still use the source. Task: the attempt ID.
     MIGRATION_LEASES = "migration-leases"

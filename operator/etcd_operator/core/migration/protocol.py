@@ -3,9 +3,7 @@
 A pod runs `task.subcommand` with `encode_task(task)` in `MIGRATION_TASK_VARIABLE`. Its termination message has the
 format of `core.helper.protocol`, and `decode_result` reads the result. Every program can run again after a failure.
 
-The source is the etcd that has the data, and the target is the EtcdCluster that receives a copy of it. A fence is an
-etcd alarm that blocks writes, and lifting the fence disarms that alarm. A fence ID is the alarm's member ID
-(`core.etcd.fence.fence_id`). Cluster IDs are in hex.
+A fence ID is a result of `fence_id`. Cluster IDs are in hex.
 """
 
 import json

@@ -1,8 +1,7 @@
 """Plans a binding that an EtcdMigration controls, and its condition ReadyForCutover.
 
-The migration copies a kubeadm cluster's etcd (the source) into the EtcdCluster. During this cutover, both have a fence,
-which is an etcd alarm that blocks writes (`core.etcd.fence`). The EtcdCluster has "opened" once it has the data and its
-fence is disarmed.
+The migration copies a kubeadm cluster's etcd (the source) into the EtcdCluster. Both are fenced until the migration
+opens the EtcdCluster.
 
 In stage Check, the binding only inspects the control plane. In stage Standby, it starts an agent pod on every node.
 Each agent decides by itself when to switch its API server to the EtcdCluster (`agent.apiserver.standby`), so the

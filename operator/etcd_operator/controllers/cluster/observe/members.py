@@ -103,7 +103,6 @@ class MemberObserver:
         key = (live.names.namespace, live.names.name)
         reports = {name: item.status for name, item in answers.items() if item.status and not item.status.is_learner}
         alarms = {alarm for item in reports.values() for alarm in item.alarms if alarm.kind is AlarmKind.CORRUPT}
-        # A migration raises a CORRUPT alarm only to block writes (see `core.etcd.fence`).
         alarms = {alarm for alarm in alarms if not is_fence(alarm)}
         inputs = (frozenset(alarms), frozenset(item.member_id for item in reports.values()))
         cached = self._comparisons.get(key)

@@ -99,7 +99,7 @@ class RestoreObserver:
         """Hash the keys on every member, and count the keys.
 
         A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc), so the members hash one at a
-        time. A migration's copy accepts no writes yet (see `core.etcd.fence`), so its members all hash at once.
+        time. A migration's copy is still fenced, so its members all hash at once.
         """
         hashes: dict[str, KeyHash] = {}
         if restored.migration_fences:

@@ -2,7 +2,7 @@
 
 The record stores what the members run and the progress of long operations, such as a restore. A restore first stages
 its data, which means that it writes the data to a new directory on each volume. At the cutover, the members stop and
-start again on that directory. A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
+start again on that directory.
 
 The JSON keys are the field names in camelCase. Fields that have their default value are omitted. Changing a name, a
 default or a meaning therefore requires a new `ClusterRecord.version`.

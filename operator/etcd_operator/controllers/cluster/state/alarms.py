@@ -1,7 +1,4 @@
-"""Recognizes the alarms that no current member raised. They are part of etcd's database, so a restore keeps them.
-
-A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`).
-"""
+"""Recognizes the alarms that no current member raised. They are part of etcd's database, so a restore keeps them."""
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.fence import is_fence

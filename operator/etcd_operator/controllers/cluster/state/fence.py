@@ -1,8 +1,5 @@
 """Distinguishes the fences of migrations from stale fences, which came with restored data.
 
-A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`). Lifting a fence means
-disarming that alarm.
-
 Alarms are part of etcd's database, so a backup of a fenced cluster contains the fence. The pods that prepare restored
 data report the fences in it, and the restore records them as stale. The cluster controller disarms only stale fences,
 so it never removes a fence that a migration raises later.

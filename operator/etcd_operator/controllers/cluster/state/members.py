@@ -5,8 +5,7 @@ A member is down only if its pod is missing or not running, its port refuses con
 health check and the kubelet has also found it unready for some time. A timeout or an election alone leaves the member
 unknown.
 
-A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`). It makes every pod unready, so
-an unready pod of a fenced cluster does not show that the member is down.
+A fence makes every pod unready, so an unready pod of a fenced cluster does not show that the member is down.
 """
 
 from dataclasses import dataclass

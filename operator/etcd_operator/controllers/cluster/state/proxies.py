@@ -88,7 +88,7 @@ def _unready_reason(state: ClusterState, pod: Pod) -> str | None:
 
 def _has_had_backend(state: ClusterState) -> bool:
     """Whether a member has passed its readiness probe for long enough that every proxy should have noticed."""
-    if state.membership.fences:  # A migration's write block (`core.etcd.fence`) makes every member unready.
+    if state.membership.fences:  # A fence makes every member unready.
         return False
     pods = [member.pod for member in state.membership.members if member.pod and is_serving(member.pod)]
     ready_times = (pod.plausible_time(pod.condition("Ready").changed_at, state.observed.at) for pod in pods)

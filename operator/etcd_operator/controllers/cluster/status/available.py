@@ -1,7 +1,6 @@
 """Computes the Available condition, which reports whether clients can write.
 
-A fence is an etcd alarm that a migration raises to block writes (see `core.etcd.fence`). A cutover is the part of a
-restore in which all members stop and then start with the restored data.
+A cutover is the part of a restore in which all members stop and then start with the restored data.
 """
 
 from datetime import timedelta

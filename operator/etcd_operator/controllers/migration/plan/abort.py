@@ -1,8 +1,7 @@
 """The phase Aborting, which returns the source and the target to their previous state, independently of each other.
 
-A cutover blocks writes to both clusters with a fence, which is an etcd alarm (`core.etcd.fence`). The abort runs a lift
-pod, which disarms (lifts) the source's fence. It also removes the copy of the source's data from the target
-EtcdCluster, and disarms the target's fence. `controllers.migration` defines the other terms.
+The abort runs a pod that lifts the source's fence. It also removes the copy from the target, and disarms the target's
+fence.
 """
 
 from dataclasses import replace

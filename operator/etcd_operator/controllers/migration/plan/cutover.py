@@ -1,8 +1,7 @@
 """The phases Copying, Restoring and Verifying, in which the source is fenced and any failure aborts the cutover.
 
-A fence is an etcd alarm that blocks writes (`core.etcd.fence`). A helper pod fences the source etcd and saves its
-snapshot. An EtcdRestore loads the snapshot into the target EtcdCluster, and a second pod verifies that this copy equals
-the source. `controllers.migration` defines the other terms.
+A helper pod fences the source etcd and saves its snapshot. An EtcdRestore loads the snapshot into the target
+EtcdCluster, and a second pod verifies that this copy equals the source.
 """
 
 from dataclasses import replace

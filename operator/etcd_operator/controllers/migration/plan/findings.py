@@ -1,8 +1,7 @@
 """Computes the blockers, the warnings and the downtime estimate of a migration.
 
 The inputs are the target EtcdCluster and the facts that the check pod measured on the source etcd. A blocker prevents
-the cutover, which is the copying of the data while an etcd alarm (the fence) blocks writes. A warning does not prevent
-it.
+the cutover. A warning does not prevent it.
 """
 
 import math

@@ -1,8 +1,7 @@
 """Checks whether a migration can succeed. The checks change neither the source etcd nor the control plane.
 
 A check pod inspects the source, and the operator inspects the target EtcdCluster. For kubeadm, an ApiServerBinding
-inspects the control plane. The checks run until the user requests the cutover (the copying of the data while writes are
-blocked), and once more when it starts. `controllers.migration` defines the other terms.
+inspects the control plane. The checks run until the user requests the cutover, and once more when it starts.
 """
 
 from dataclasses import dataclass, replace

@@ -1,7 +1,6 @@
 """The phase Preparing, which does every part of a cutover that is possible while the source still accepts writes.
 
-Its last step fences the empty target EtcdCluster, so that no client can write to it before the source's data arrives. A
-fence is an etcd alarm that blocks writes (`core.etcd.fence`). `controllers.migration` defines the other terms.
+Its last step fences the empty target EtcdCluster, so that no client can write to it before the source's data arrives.
 """
 
 from dataclasses import replace

@@ -1,8 +1,7 @@
 """The state machine of an EtcdMigration.
 
-A cutover blocks writes to the source etcd and to the target EtcdCluster with a fence, which is an etcd alarm. The
-operator must never disarm both fences while the target has the source's data. `controllers.migration` defines the other
-terms.
+A cutover fences both the source and the target. The operator must never disarm both fences while the target has the
+source's data.
 
 Each phase is written to the status before its work starts, with the resource version as a precondition. The copied data
 accepts writes only after the status says Switching, and the source only after it says Aborting. Two competing decisions

@@ -17,7 +17,7 @@ from etcd_operator.core.steps import CustomResource, Delete, MergePatch, Step
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FenceStep(Step):
-    """A request about the fence (`core.etcd.fence`) to the member at `endpoint`."""
+    """A request about the fence to the member at `endpoint`."""
 
     endpoint: Endpoint
     fence: Alarm

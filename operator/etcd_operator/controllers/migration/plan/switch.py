@@ -1,8 +1,7 @@
 """The phases Switching and Completed, in which the target EtcdCluster takes over from the source etcd.
 
-Both clusters start with a fence, which is an etcd alarm that blocks writes. Switching opens the target, which means
-that it disarms the target's fence. It aborts only if the target is still fenced, because the target may otherwise have
-writes that the source lacks. `controllers.migration` defines the other terms.
+Switching opens the target. It aborts only if the target is still fenced, because the target may otherwise have writes
+that the source lacks.
 """
 
 from datetime import timedelta

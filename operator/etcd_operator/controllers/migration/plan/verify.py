@@ -1,8 +1,6 @@
 """Runs the pod that verifies that the target equals the source, and the pod that keeps the leases alive.
 
-The result of a successful verify pod is called a proof. The operator lets the target EtcdCluster accept writes only
-with a recent proof. Until then, an etcd alarm (the fence) blocks writes to both clusters. `controllers.migration`
-defines the other terms.
+The operator opens the target only with a recent proof. Until then, both clusters stay fenced.
 """
 
 from dataclasses import dataclass

@@ -45,8 +45,7 @@ def replace_corrupt_member(state: ClusterState) -> Plan | None:
 def disarm_stale_alarms(state: ClusterState) -> Plan | None:
     """Disarm the alarms of former members, and a CORRUPT alarm without a member ID once all voters have the same data.
 
-    etcd would enforce a removed member's alarms forever. A fence, the alarm with which a migration blocks writes (see
-    `core.etcd.fence`), is disarmed only if it came with restored data.
+    etcd would enforce a removed member's alarms forever. A fence is disarmed only if it came with restored data.
 
     NOSPACE stays armed during a fence or a CORRUPT alarm that is not stale. etcd 3.5 would accept writes after its last
     NOSPACE alarm is disarmed, despite CORRUPT (applierV3backend.Alarm, server/etcdserver/apply.go).

@@ -119,7 +119,7 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     if member.foreign or find_blocker(state, Action.HEAL_MEMBER):
         return None
     if state.membership.fences and not member.placement.is_unavailable:
-        # While a migration blocks writes (`core.etcd.fence`), every pod is unready, so unreadiness proves no failure.
+        # A fence makes every pod unready, so unreadiness proves no failure.
         return None
     if member.placement.is_unavailable:
         return Remediation.REPLACE

@@ -2,9 +2,6 @@
 
 Staging writes the restored data to a new directory on each member's volume, and the cutover switches the members to
 it. The modules `staging` and `cutover` act on the results of this module, and `progress` reports them.
-
-A fence is an etcd alarm that a migration raises to block writes, and lifting the fence disarms the alarm. See
-`core.etcd.fence`.
 """
 
 import hashlib

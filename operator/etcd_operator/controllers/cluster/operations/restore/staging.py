@@ -17,8 +17,7 @@ A rollback never reactivates an old directory. It restores the retained data at 
 seen. It stages only the volume of the member with the most up-to-date log, and the others join that member.
 
 An ordinary restore adds a revision bump to etcd's revision, so that clients never see the revision decrease. A restore
-for a migration keeps the backup's revisions. It requires that both the cluster and the backup have a fence, which is
-an etcd alarm that blocks writes (see `core.etcd.fence`).
+for a migration keeps the backup's revisions. It requires that both the cluster and the backup are fenced.
 """
 
 from dataclasses import replace

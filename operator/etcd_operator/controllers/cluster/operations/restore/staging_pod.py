@@ -38,8 +38,7 @@ FETCH_CONTAINER = "fetch"
 SOURCE_CONTAINER = "source"
 #: Runs etcdutl.
 RESTORE_CONTAINER = "restore"
-#: Exits last, when the directory is complete. It reports the alarms in the data with which a migration blocked writes
-#: (see `core.etcd.fence`).
+#: Exits last, when the directory is complete. It reports the fences in the data.
 FINISH_CONTAINER = "finish"
 #: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
 _CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
