@@ -133,12 +133,19 @@ class Observation:
         return max((self.expires_at - self.at).total_seconds(), 0)
 
     @property
+    def has_ended(self) -> bool:
+        """Whether the restore is finished or deleted, so that only its cleanup remains."""
+        return is_finished(self.restore) or self.restore.metadata.deletion_timestamp is not None
+
+    @property
     def is_failure_unrecorded(self) -> bool:
         """Whether the restore failed before its submission, and the EtcdCluster's history does not show that yet."""
         spec = self.restore.spec
         if self.restore.status.phase != "Failed" or spec.new_cluster or self.restore.is_for_migration or spec.rollback:
             return False
-        if self.cluster is None or not self.cluster.status.bootstrap or is_marked_finished(self.restore):
+        if is_marked_finished(self.restore) or self.restore.metadata.deletion_timestamp:
+            return False
+        if self.cluster is None or not self.cluster.status.bootstrap:
             return False
         return self.progress is None and {self.id, self.id + ABANDONED_SUFFIX}.isdisjoint(self.history)
 

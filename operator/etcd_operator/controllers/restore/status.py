@@ -1,10 +1,9 @@
-"""Computes the status of an EtcdRestore from one observation and the planned step."""
+"""Computes the status of an EtcdRestore from one observation and the problem that blocks it, if any."""
 
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus, RestoreSource
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.restore.plan import RestoreStep, TakeSnapshot, snapshot_in_progress
 from etcd_operator.controllers.restore.state import (
     Observation,
 )
@@ -27,20 +26,18 @@ _PHASE_BY_REASON: dict[str, str] = {
 }
 
 
-def build_status(observed: Observation, step: RestoreStep) -> EtcdRestoreStatus:
+def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreStatus:
     """Build the status of an unfinished restore."""
-    if isinstance(step, TakeSnapshot):
-        step = snapshot_in_progress(step.name)
     previous = observed.restore.status
     progress = observed.progress
     snapshot = previous.safety_snapshot
     if observed.snapshot:
         snapshot = observed.snapshot.name if observed.snapshot.phase != "Failed" else None
-    if isinstance(step, Problem):
-        phase = _phase_for(observed, step)
-        reason = step.reason
-        message = step.message
-        is_blocked = not step.transient
+    if problem:
+        phase = _phase_for(observed, problem)
+        reason = problem.reason
+        message = problem.message
+        is_blocked = not problem.transient
     else:
         phase = reason = progress.phase if progress else "Pending"
         message = _progress_message(observed, snapshot)

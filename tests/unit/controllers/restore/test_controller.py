@@ -374,7 +374,8 @@ def test_rejected_new_cluster_is_retried(world: World) -> None:
     world.settle()
     assert (
         world.status()["conditions"][1]["message"]
-        == "The API server rejected a request: spec.members: must be 1, 3, 5 or 7."
+        == "Cannot create EtcdCluster b: spec.members: must be 1, 3, 5 or 7. "
+        "The operator retries until the cause is fixed."
     )
     world.rejected_kinds.clear()
     world.settle()

@@ -8,14 +8,8 @@ import pytest
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.controllers.restore.plan import (
-    CreateCluster,
-    ReportProgress,
-    SubmitRequest,
-    TakeSnapshot,
-    WithdrawRequest,
-    plan_next_step,
-)
+from etcd_operator.controllers.restore.plan.rules import plan_restore
+from etcd_operator.controllers.restore.plan.steps import SetRequest
 from etcd_operator.controllers.restore.state import (
     Observation,
     SafetySnapshot,
@@ -24,7 +18,9 @@ from etcd_operator.controllers.restore.state import (
     summarize_snapshot,
 )
 from etcd_operator.controllers.restore.status import build_status
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.steps import Create, Plan
 from support.merge_patch import merged
 from support.restores import NEW_CLUSTER, NEW_CLUSTER_REQUEST_ID, NOW, REQUEST_ID, SOURCE, cluster, restore_observation
 
@@ -37,28 +33,37 @@ CONDITION |= {"lastTransitionTime": "2026-11-21T08:59:00Z"}
 
 def reason(observed: Observation) -> str:
     """Return the reason of the problem that blocks the restore."""
-    step = plan_next_step(observed)
-    assert isinstance(step, Problem), step
-    return step.reason
+    problem = plan_restore(observed).problem
+    assert problem is not None
+    return problem.reason
+
+
+def created(observed: Observation) -> Manifest:
+    (step,) = plan_restore(observed).steps
+    assert isinstance(step, Create)
+    return step.manifest
+
+
+def requested(observed: Observation) -> RestoreRequest:
+    step = plan_restore(observed).steps[-1]
+    assert isinstance(step, SetRequest)
+    assert step.request is not None
+    return step.request
 
 
 def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert reason(restore_observation(cluster(), status={})) == "BackupSelected"
-    step = plan_next_step(restore_observation(cluster()))
-    assert isinstance(step, TakeSnapshot)
-    assert step.name.startswith("back-before-")
-    step = plan_next_step(restore_observation(cluster(), snapshot=GOOD_SNAPSHOT))
-    assert isinstance(step, SubmitRequest)
-    assert (step.request.id, step.request.location, step.request.revision) == (REQUEST_ID, SOURCE.location, 7)
-    assert (step.request.expires_at, step.request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
+    assert created(restore_observation(cluster()))["metadata"]["name"].startswith("back-before-")
+    request = requested(restore_observation(cluster(), snapshot=GOOD_SNAPSHOT))
+    assert (request.id, request.location, request.revision) == (REQUEST_ID, SOURCE.location, 7)
+    assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
 @pytest.mark.parametrize("for_migration", [False, True])
 def test_request_says_whether_the_restore_is_for_a_migration(for_migration: bool) -> None:
-    step = plan_next_step(restore_observation(cluster(), safetySnapshot=False, for_migration=for_migration))
-    assert isinstance(step, SubmitRequest)
-    assert step.request.for_migration == for_migration
-    assert (step.request.expires_at is None) == for_migration
+    request = requested(restore_observation(cluster(), safetySnapshot=False, for_migration=for_migration))
+    assert request.for_migration == for_migration
+    assert (request.expires_at is None) == for_migration
 
 
 @pytest.mark.parametrize("state", ["Staging", "Stopping", "Starting", "Completed", "Failed"])
@@ -66,8 +71,8 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
     observed = restore_observation(
         cluster(state=state, request=RESTORE_REQUEST), source=BACKUP_RUNNING, blocking_restore=""
     )
-    assert plan_next_step(observed) == ReportProgress()
-    assert build_status(observed, plan_next_step(observed)).phase == state
+    assert plan_restore(observed) == Plan()
+    assert build_status(observed, plan_restore(observed).problem).phase == state
 
 
 @pytest.mark.parametrize(
@@ -94,7 +99,7 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
 )
 def test_blocking_problem_is_reported_in_condition(observed: Observation, expected: str) -> None:
     assert reason(observed) == expected
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert result.conditions[0].status == "False"
     assert result.conditions[0].reason == expected
 
@@ -103,14 +108,14 @@ def test_blocking_problem_is_reported_in_condition(observed: Observation, expect
 def test_safety_snapshot_is_not_skipped_while_a_member_may_have_data(other_reason: str | None) -> None:
     members: list[dict[str, Any]] = [{"name": "a-0", "reason": "DataMissing"}, {"name": "a-1", "reason": other_reason}]
     observed = restore_observation(cluster(available="False", members=members))
-    degraded = build_status(observed, plan_next_step(observed)).conditions[1]
+    degraded = build_status(observed, plan_restore(observed).problem).conditions[1]
     assert (degraded.status, degraded.reason) == ("True", "AvailabilityUnknown")
 
 
 @pytest.mark.parametrize("cause", ["NoSpaceAlarm", "Fenced"])
 def test_read_only_cluster_does_not_skip_safety_snapshot(cause: str) -> None:
     full = cluster(available="False", reason=cause)
-    assert isinstance(plan_next_step(restore_observation(full)), TakeSnapshot)
+    assert created(restore_observation(full))["kind"] == "EtcdBackup"
     assert (
         reason(restore_observation(full, snapshot=SafetySnapshot(name="s", phase="Failed", message="no such bucket")))
         == "SnapshotFailed"
@@ -120,14 +125,13 @@ def test_read_only_cluster_does_not_skip_safety_snapshot(cause: str) -> None:
 def test_safety_snapshot_is_required_without_quorum() -> None:
     survivor = {"name": "a-1", "version": "3.7.3"}
     down = cluster(available="False", members=[survivor])
-    assert isinstance(plan_next_step(restore_observation(down)), TakeSnapshot)
+    assert created(restore_observation(down))["kind"] == "EtcdBackup"
     failed = SafetySnapshot(name="s", phase="Failed", message="no such bucket")
     assert reason(restore_observation(down, snapshot=failed)) == "SnapshotFailed"
 
 
 def test_disabled_safety_snapshot_is_skipped() -> None:
-    step = plan_next_step(restore_observation(cluster(available="Unknown"), safetySnapshot=False))
-    assert isinstance(step, SubmitRequest)
+    assert requested(restore_observation(cluster(available="Unknown"), safetySnapshot=False))
 
 
 def test_safety_snapshot_name_depends_on_cluster_id() -> None:
@@ -142,25 +146,25 @@ def test_safety_snapshot_name_depends_on_cluster_id() -> None:
 def test_rollback_is_requested_in_any_state(state: str) -> None:
     observed = restore_observation(cluster(state=state, request=RESTORE_REQUEST), rollback=True)
     request = RestoreRequest(id=REQUEST_ID, rollback=True, expires_at=NOW + timedelta(minutes=30))
-    assert plan_next_step(observed) == SubmitRequest(request)
+    assert requested(observed) == request
     stale = {"phase": "Failed", "conditions": [CONDITION]}
     assert (
-        plan_next_step(
-            restore_observation(cluster(state=state, request={"rollback": True}), rollback=True, status=stale)
-        )
-        == ReportProgress()
+        plan_restore(restore_observation(cluster(state=state, request={"rollback": True}), rollback=True, status=stale))
+        == Plan()
     )
 
 
 def test_rollback_before_restore_requests_nothing() -> None:
     observed = restore_observation(cluster(), rollback=True)
     assert reason(observed) == "Canceled"
-    assert build_status(observed, plan_next_step(observed)).conditions[1].status == "False"
+    assert build_status(observed, plan_restore(observed).problem).conditions[1].status == "False"
 
 
 @pytest.mark.parametrize("state", ["Completed", "RollingBack"])
 def test_canceled_rollback_is_withdrawn(state: str) -> None:
-    assert plan_next_step(restore_observation(cluster(state=state, request={"rollback": True}))) == WithdrawRequest()
+    (step,) = plan_restore(restore_observation(cluster(state=state, request={"rollback": True}))).steps
+    assert isinstance(step, SetRequest)
+    assert step.request is None
 
 
 def test_refused_rollback_leaves_restore_done() -> None:
@@ -169,7 +173,7 @@ def test_refused_rollback_leaves_restore_done() -> None:
         cluster(state="Failed", failure="RollbackFailed", request={"rollback": True}), rollback=True, status=done
     )
     assert reason(observed) == "CannotRollBack"
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[0].status, result.conditions[1].status) == ("Completed", "True", "True")
 
 
@@ -181,14 +185,14 @@ def test_refused_rollback_ends_from_any_intermediate_state(intermediate: str) ->
     observed = restore_observation(
         cluster(state="Failed", failure="RollbackFailed", request={"rollback": True}), rollback=True, status=status
     )
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert result.phase == "Completed"
     assert is_finished(observed.restore.model_copy(update={"status": result}))
 
 
 def test_unreported_restore_failure_is_not_a_rejected_rollback() -> None:
     failed = cluster(state="Failed", failure="RestoreFailed", request={"rollback": True})
-    assert plan_next_step(restore_observation(failed, rollback=True)) == ReportProgress()
+    assert plan_restore(restore_observation(failed, rollback=True)) == Plan()
 
 
 def test_rollback_waits_for_another_restore() -> None:
@@ -199,10 +203,10 @@ def test_rollback_waits_for_another_restore() -> None:
 
 
 def test_a_new_cluster_is_created_and_followed() -> None:
-    assert plan_next_step(restore_observation(None, newCluster=NEW_CLUSTER)) == CreateCluster(SOURCE)
+    assert created(restore_observation(None, newCluster=NEW_CLUSTER))["kind"] == "EtcdCluster"
     new_cluster = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="bootstrap", bootstrapped=False)
-    assert plan_next_step(restore_observation(new_cluster, newCluster=NEW_CLUSTER)) == ReportProgress()
-    assert build_status(restore_observation(new_cluster, newCluster=NEW_CLUSTER), ReportProgress()).phase == "Starting"
+    assert plan_restore(restore_observation(new_cluster, newCluster=NEW_CLUSTER)) == Plan()
+    assert build_status(restore_observation(new_cluster, newCluster=NEW_CLUSTER), None).phase == "Starting"
 
 
 @pytest.mark.parametrize(
@@ -220,23 +224,24 @@ def test_problem_blocks_new_cluster(observed: Observation, expected: str) -> Non
 
 @pytest.mark.parametrize("version", ["v3.7.3", "latest", "3"])
 def test_invalid_version_is_left_to_api_server_validation(version: str) -> None:
-    assert plan_next_step(
-        restore_observation(None, newCluster={"name": "b", "spec": {"version": version}})
-    ) == CreateCluster(SOURCE)
+    assert (
+        created(restore_observation(None, newCluster={"name": "b", "spec": {"version": version}}))["kind"]
+        == "EtcdCluster"
+    )
 
 
 def test_failed_bootstrap_does_not_end_restore() -> None:
     """The user can still correct the EtcdCluster, which then bootstraps."""
     new_cluster = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap", bootstrapped=False)
     observed = restore_observation(new_cluster, status={"phase": "Staging"}, newCluster=NEW_CLUSTER)
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[1].status) == ("Staging", "True")
     assert "EtcdCluster b cannot bootstrap: Cluster progress. Correct the EtcdCluster" in result.conditions[1].message
     kept = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap")
     assert (
         build_status(
             restore_observation(kept, newCluster=NEW_CLUSTER),
-            plan_next_step(restore_observation(kept, newCluster=NEW_CLUSTER)),
+            plan_restore(restore_observation(kept, newCluster=NEW_CLUSTER)).problem,
         ).phase
         == "Failed"
     )
@@ -252,12 +257,12 @@ def test_later_restore_ends_restore_that_created_cluster(switched: str | None, s
         new_cluster.model_copy(update={"status": new_cluster.status.model_copy(update={"restore": later})}),
         newCluster=NEW_CLUSTER,
     )
-    assert build_status(observed, plan_next_step(observed)).phase == state
+    assert build_status(observed, plan_restore(observed).problem).phase == state
 
 
 def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
     left = cluster(created_by="another", bootstrapped=False)
-    problem = plan_next_step(restore_observation(left, newCluster=NEW_CLUSTER))
+    problem = plan_restore(restore_observation(left, newCluster=NEW_CLUSTER)).problem
     assert isinstance(problem, Problem)
     assert "has not bootstrapped. Delete it" in problem.message
 
@@ -285,7 +290,7 @@ def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
     ],
 )
 def test_status_describes_state_and_next_action(observed: Observation, phase: str, expected_text: str) -> None:
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert result.phase == phase
     assert result.conditions[0].message == result.message == expected_text
     assert (result.cluster, result.backup, str(result.size)) == ("a", "a-20261121-0830", "24Mi")
@@ -293,12 +298,9 @@ def test_status_describes_state_and_next_action(observed: Observation, phase: st
 
 def test_completion_time_comes_from_cluster_and_persists() -> None:
     observed = restore_observation(cluster(state="Completed"))
-    result: dict[str, Any] = build_status(observed, ReportProgress()).model_dump(by_alias=True, mode="json")
+    result: dict[str, Any] = build_status(observed, None).model_dump(by_alias=True, mode="json")
     assert result["completedAt"] == "2026-11-21T08:59:00Z"
-    assert (
-        build_status(restore_observation(cluster(state="RolledBack"), status=result), ReportProgress()).completed_at
-        is not None
-    )
+    assert build_status(restore_observation(cluster(state="RolledBack"), status=result), None).completed_at is not None
 
 
 def test_restore_deleted_after_cutover_does_not_block_others() -> None:
@@ -314,10 +316,8 @@ def changed(target: EtcdCluster, **patch: Any) -> EtcdCluster:
 
 def test_staging_problem_sets_degraded() -> None:
     staging = cluster(state="Staging", request=RESTORE_REQUEST)
-    assert build_status(restore_observation(staging), ReportProgress()).conditions[1].status == "False"
-    result = build_status(
-        restore_observation(changed(staging, status={"restore": {"error": "a-1: disk full"}})), ReportProgress()
-    )
+    assert build_status(restore_observation(staging), None).conditions[1].status == "False"
+    result = build_status(restore_observation(changed(staging, status={"restore": {"error": "a-1: disk full"}})), None)
     assert (result.phase, result.conditions[1].status) == ("Staging", "True")
     assert "The restore is blocked: a-1: disk full." in result.conditions[1].message
 
@@ -343,7 +343,7 @@ def test_stalled_safety_snapshot_sets_degraded(state: str, backup_reason: str, s
         "status": {"phase": state, "message": "The cause.", "conditions": conditions},
     }
     observed = restore_observation(cluster(), snapshot=summarize_snapshot(EtcdBackup.model_validate(backup)))
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[1].status) == ("Snapshotting", str(degraded))
     assert ("The cause. To restore without a safety snapshot" in result.conditions[1].message) == degraded
 
@@ -355,14 +355,14 @@ def test_status_reports_backup_corrected_in_new_cluster(created_by: str, backup:
     location = {"store": {"s3": {"bucket": "etcd"}}, "name": "corrected"}
     target = changed(cluster(created_by=created_by), spec={"bootstrap": {"from": {"location": location}}})
     observed = restore_observation(target, newCluster=NEW_CLUSTER)
-    assert build_status(observed, plan_next_step(observed)).backup == backup
+    assert build_status(observed, plan_restore(observed).problem).backup == backup
 
 
 @pytest.mark.parametrize("rollback", [False, True])
 @pytest.mark.parametrize("phase", ["", "Staging", "Starting", "Completed", "Failed", "RollingBack", "RolledBack"])
 def test_ready_requires_the_requested_outcome(phase: str, rollback: bool) -> None:
     observed = restore_observation(cluster(state=phase, request={"rollback": rollback}), rollback=rollback)
-    ready = build_status(observed, plan_next_step(observed)).conditions[2]
+    ready = build_status(observed, plan_restore(observed).problem).conditions[2]
     expected = (phase, rollback) in (("Completed", False), ("RolledBack", True))
     assert (ready.type, ready.status, ready.observed_generation) == ("Ready", str(expected), 1)
 
@@ -376,7 +376,7 @@ def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], clus
     history = [REQUEST_ID + suffix for suffix in suffixes]
     target = changed(cluster(state=cluster_phase), status={"restoreHistory": history})
     observed = restore_observation(target, status={}, rollback=rollback)
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     conditions = {condition.type: condition.status for condition in result.conditions}
     assert (result.phase, conditions) == ("Skipped", {"Restored": "False", "Degraded": "False", "Ready": "False"})
     assert is_finished(observed.restore.model_copy(update={"status": result}))
@@ -386,7 +386,7 @@ def test_rollback_failure_after_cutover_is_not_reported_as_restored() -> None:
     failure = {"reason": "RollbackFailed", "clusterID": "c3"}
     target = changed(cluster(state="Failed", request={"rollback": True}), status={"restore": failure})
     observed = restore_observation(target, rollback=True, status={"phase": "RollingBack", "completedAt": NOW})
-    result = build_status(observed, plan_next_step(observed))
+    result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[0].status) == ("Failed", "False")
     assert is_finished(observed.restore.model_copy(update={"status": result}))
 

@@ -329,9 +329,10 @@ def test_backups_of_another_cluster_are_ignored(world: World) -> None:
 
 def test_rejected_backup_is_reported(world: World) -> None:
     world.rejected_kinds["EtcdBackup"] = "spec.verify: Unsupported value"
-    assert world.reconcile(NOW).requeue_after == 30
+    assert [world.reconcile(NOW).requeue_after for _ in range(6)] == [2, 4, 8, 16, 30, 30]
     assert world.get_condition("UpToDate")["message"] == (
-        "No backup has succeeded yet. Cannot create EtcdBackup a-20261121-0900: spec.verify: Unsupported value."
+        "No backup has succeeded yet. Cannot create EtcdBackup a-20261121-0900: spec.verify: Unsupported value. "
+        "The operator retries until the cause is fixed."
     )
     assert world.get_condition("Ready")["status"] == "False"
 

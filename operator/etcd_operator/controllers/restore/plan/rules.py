@@ -1,4 +1,4 @@
-"""Chooses the next step of an EtcdRestore. The first rule that returns a step wins.
+"""Chooses the next steps of an EtcdRestore. The first rule that returns a plan or a problem wins.
 
 An in-place restore is requested with an annotation on the EtcdCluster, whose status reports the progress. A restore
 therefore resumes after an operator crash. These rules check the preconditions and submit the request. The EtcdCluster
@@ -6,7 +6,7 @@ controller does the rest, including the cutover, in which the members switch to 
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
@@ -14,18 +14,28 @@ from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, EtcdCluster
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, TOO_LARGE
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
-from etcd_operator.controllers.restore import consent
+from etcd_operator.controllers.restore.plan import consent
+from etcd_operator.controllers.restore.plan.steps import (
+    build_cluster,
+    build_safety_snapshot,
+    mark_damaged_backup,
+    set_request,
+    submit,
+)
 from etcd_operator.controllers.restore.state import (
     Observation,
     SafetySnapshot,
+    is_finished,
     is_marked_finished,
 )
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
-from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.conditions import Event, find_condition
+from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Create, Plan, update_metadata
 
 #: A cluster counts as down after clients have been unable to write for this long.
 CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
@@ -42,50 +52,53 @@ _NEW_CLUSTER_HINT = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class ReportProgress:
-    """Take no action, and report the EtcdCluster's progress."""
+#: A plan without steps reports the EtcdCluster's progress. None lets the next rule decide.
+Outcome = Plan | Problem | None
+Rule = Callable[[Observation], Outcome]
 
 
-@dataclass(frozen=True, slots=True)
-class TakeSnapshot:
-    """Back up the current data in an EtcdBackup with this name."""
-
-    name: str
-
-
-@dataclass(frozen=True, slots=True)
-class SubmitRequest:
-    """Request a restore or rollback."""
-
-    request: RestoreRequest
+def plan_restore(observed: Observation) -> Plan:
+    """Return the next steps, or the problem that blocks them."""
+    plan = _plan_end(observed) if observed.has_ended else _apply_rules(observed)
+    # The backup is marked first, because a restore is not evaluated again after it reports its failure.
+    return replace(plan, steps=(*mark_damaged_backup(observed), *plan.steps))
 
 
-@dataclass(frozen=True, slots=True)
-class CreateCluster:
-    """Create the EtcdCluster that bootstraps from the backup."""
-
-    source: RestoreSource
-
-
-@dataclass(frozen=True, slots=True)
-class WithdrawRequest:
-    """Remove the request from the EtcdCluster."""
-
-
-RestoreStep = ReportProgress | TakeSnapshot | SubmitRequest | CreateCluster | WithdrawRequest | Problem
-Rule = Callable[[Observation], RestoreStep | None]
-
-
-def plan_next_step(observed: Observation) -> RestoreStep:
-    """Return the next step, or the problem that blocks it."""
+def _apply_rules(observed: Observation) -> Plan:
     for rule in _NEW_CLUSTER_RULES if observed.restore.spec.new_cluster else _IN_PLACE_RULES:
-        if step := rule(observed):
-            return step
-    return ReportProgress()
+        if outcome := rule(observed):
+            return Plan(problem=outcome) if isinstance(outcome, Problem) else outcome
+    return Plan()
 
 
-def _skip_finished_request(observed: Observation) -> RestoreStep | None:
+def _plan_end(observed: Observation) -> Plan:
+    """Withdraw the request of a finished or deleted restore, then remove the finalizer.
+
+    Until the members switch to the restored data, withdrawing cancels the restore. A failed request is also withdrawn,
+    because it could succeed much later and restore old data unexpectedly.
+    """
+    restore = observed.restore
+    if observed.is_failure_unrecorded:
+        return _record_failure(observed)
+    steps = (set_request(observed, None),) if observed.request else ()
+    annotations = {FINISHED_REQUEST: restore.request_id} if is_finished(restore) else {}
+    return Plan(
+        steps=(*steps, *update_metadata(restore, annotations=annotations, finalizers={RESTORE_FINALIZER: False}))
+    )
+
+
+def _record_failure(observed: Observation) -> Plan:
+    """Submit a request that has expired and names no backup. The EtcdCluster refuses it and adds it to its history.
+
+    Otherwise the restore would be a new request when a GitOps tool recreates it from its manifest.
+    """
+    if observed.request or observed.blocking_restore:
+        return Plan()
+    expired = RestoreRequest(id=observed.id, expires_at=observed.restore.metadata.creation_timestamp)
+    return Plan(steps=submit(observed, expired))
+
+
+def _skip_finished_request(observed: Observation) -> Outcome:
     """Skip a recreated EtcdRestore if an earlier object with the same name, cluster and backup has finished."""
     if _has_started(observed):
         return None
@@ -122,7 +135,7 @@ def _has_started(observed: Observation) -> bool:
     return status.phase == "RollingBack"
 
 
-def _check_cluster_exists(observed: Observation) -> RestoreStep | None:
+def _check_cluster_exists(observed: Observation) -> Outcome:
     if observed.cluster is not None:
         return None
     if deleted := consent.check_same_data(observed):
@@ -131,7 +144,7 @@ def _check_cluster_exists(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.CLUSTER_NOT_FOUND, message=message)
 
 
-def _check_cluster_blocked(observed: Observation) -> RestoreStep | None:
+def _check_cluster_blocked(observed: Observation) -> Outcome:
     """Wait while the state that the operator stored for the cluster is unreadable, or was copied from another cluster.
 
     The EtcdCluster's restore status and history may be outdated during that time.
@@ -145,7 +158,7 @@ def _check_cluster_blocked(observed: Observation) -> RestoreStep | None:
     return None
 
 
-def _wait_for_other_restore(observed: Observation) -> RestoreStep | None:
+def _wait_for_other_restore(observed: Observation) -> Outcome:
     """Run one restore at a time. The annotation holds one request, and overlapping restores would surprise users."""
     if not observed.blocking_restore or (observed.request and not observed.restore.spec.rollback):
         return None
@@ -153,22 +166,24 @@ def _wait_for_other_restore(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.WAITING_FOR_OTHER_RESTORE, message=message, transient=True)
 
 
-def _plan_rollback(observed: Observation) -> RestoreStep | None:
+def _plan_rollback(observed: Observation) -> Outcome:
     """Request or cancel a rollback. The EtcdCluster decides whether it is possible, as a cutover may be in progress.
 
     Canceling a rollback before its cutover preserves the writes made since the restore.
     """
     if not observed.restore.spec.rollback:
-        return WithdrawRequest() if observed.request and observed.request.rollback else None
+        return Plan(steps=(set_request(observed, None),)) if observed.request and observed.request.rollback else None
     if observed.request and observed.request.rollback:
-        return _check_rollback_rejected(observed) or ReportProgress()
+        return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
-        return SubmitRequest(RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at))
+        request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
+        message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
+        return Plan(steps=submit(observed, request, Event(type="Normal", reason="RollingBack", message=message)))
     message = "No data was restored. The restore does not start while spec.rollback is true."
     return Problem(reason=RestoreReason.CANCELED, message=message)
 
 
-def _check_rollback_rejected(observed: Observation) -> RestoreStep | None:
+def _check_rollback_rejected(observed: Observation) -> Outcome:
     """Report a rollback that the EtcdCluster rejected. A failure with another reason concerns the restore itself."""
     if observed.progress and observed.progress.reason == ROLLBACK_FAILED:
         message = f"The rollback failed: {sentences(observed.progress.message)}"
@@ -181,15 +196,15 @@ def _check_rollback_rejected(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
 
 
-def _report_progress(observed: Observation) -> RestoreStep | None:
-    return ReportProgress() if observed.progress or observed.request else None
+def _report_progress(observed: Observation) -> Outcome:
+    return Plan() if observed.progress or observed.request else None
 
 
-def _check_source(observed: Observation) -> RestoreStep | None:
+def _check_source(observed: Observation) -> Outcome:
     return observed.source if isinstance(observed.source, Problem) else None
 
 
-def _wait_for_resume(observed: Observation) -> RestoreStep | None:
+def _wait_for_resume(observed: Observation) -> Outcome:
     """Wait for the members of a cluster that was hibernated."""
     assert observed.cluster is not None
     if not observed.cluster.status.is_down_for_hibernation:
@@ -198,7 +213,7 @@ def _wait_for_resume(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message, transient=True)
 
 
-def _wait_for_bootstrap(observed: Observation) -> RestoreStep | None:
+def _wait_for_bootstrap(observed: Observation) -> Outcome:
     """Wait for the restore history, which decides whether this restore is skipped or fails."""
     assert observed.cluster is not None
     if observed.cluster.status.bootstrap:
@@ -207,7 +222,7 @@ def _wait_for_bootstrap(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message)
 
 
-def _check_version(observed: Observation) -> RestoreStep | None:
+def _check_version(observed: Observation) -> Outcome:
     """Reject an incompatible backup. etcd cannot read data from a later minor version."""
     backup_version = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
     try:
@@ -224,7 +239,7 @@ def _target_version(observed: Observation) -> str:
     return observed.cluster.status.version or observed.cluster.spec.version
 
 
-def _check_identity(observed: Observation) -> RestoreStep | None:
+def _check_identity(observed: Observation) -> Outcome:
     """Wait until `spec.decryption` has a private key for an encrypted backup.
 
     With `spec.from.location`, the backup's public keys are unknown here, so the pod that downloads it checks the key.
@@ -236,7 +251,7 @@ def _check_identity(observed: Observation) -> RestoreStep | None:
     return replace(problem, requeue_after=IDENTITY_POLL_SECONDS) if problem and observed.identity else problem
 
 
-def _record_source(observed: Observation) -> RestoreStep | None:
+def _record_source(observed: Observation) -> Outcome:
     """Wait until the status records the selected backup, so that the selection cannot change."""
     if observed.restore.status.source:
         return None
@@ -245,7 +260,7 @@ def _record_source(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
 
-def _ensure_safety_snapshot(observed: Observation) -> RestoreStep | None:
+def _ensure_safety_snapshot(observed: Observation) -> Outcome:
     """Back up the current data before the restore. An outage waives nothing, because the data can return."""
     assert observed.cluster is not None
     if not observed.restore.spec.safety_snapshot:
@@ -266,7 +281,7 @@ def _ensure_safety_snapshot(observed: Observation) -> RestoreStep | None:
 
 def _wait_for_snapshot(observed: Observation, snapshot: SafetySnapshot) -> Problem:
     """Wait for a running snapshot. If it stalls, report the cause and how to skip it."""
-    problem = snapshot_in_progress(snapshot.name, snapshot.message)
+    problem = _snapshot_in_progress(snapshot.name, snapshot.message)
     if snapshot.stalled_since is None:
         return problem
     if (remaining_seconds := (snapshot.stalled_since + SNAPSHOT_GRACE_PERIOD - observed.at).total_seconds()) > 0:
@@ -275,19 +290,20 @@ def _wait_for_snapshot(observed: Observation, snapshot: SafetySnapshot) -> Probl
     return Problem(reason=RestoreReason.SNAPSHOTTING, message=message)
 
 
-def snapshot_in_progress(name: str, progress: str = "") -> Problem:
+def _snapshot_in_progress(name: str, progress: str = "") -> Problem:
     """Return the problem that reports a running safety snapshot and its progress."""
     message = f"Backing up the current data to EtcdBackup {name}. {progress}".strip()
     return Problem(reason=RestoreReason.SNAPSHOTTING, message=message, transient=True)
 
 
-def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> RestoreStep | None:
+def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
     """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
     available = find_condition(cluster.status.conditions, "Available")
     readable = available is not None and (available.status == "True" or available.reason in _READ_ONLY_REASONS)
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
-        return TakeSnapshot(observed.snapshot_name)
+        create = Create(manifest=build_safety_snapshot(observed), may_exist=True)
+        return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
     if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
         return None
     message = f"Waiting for EtcdCluster {cluster.metadata.name} to respond before backing it up. {_SKIP_SNAPSHOT_HINT}"
@@ -306,16 +322,21 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
     return observed.at - available.last_transition_time >= CLUSTER_DOWN_THRESHOLD
 
 
-def _submit_request(observed: Observation) -> RestoreStep | None:
+def _submit_request(observed: Observation) -> Outcome:
     assert isinstance(observed.source, RestoreSource)
     request = request_for(observed.source, request=observed.id, decryption=observed.restore.spec.decryption)
     if observed.restore.is_for_migration:
-        return SubmitRequest(request.model_copy(update={"for_migration": True}))
-    limits = {"expires_at": observed.expires_at, "cluster_id": observed.requested_cluster_id}
-    return SubmitRequest(request.model_copy(update=limits))
+        request = request.model_copy(update={"for_migration": True})
+    else:
+        limits = {"expires_at": observed.expires_at, "cluster_id": observed.requested_cluster_id}
+        request = request.model_copy(update=limits)
+    message = f"Restoring backup {observed.source.location.stored_name} to EtcdCluster {observed.cluster_name}."
+    if observed.restore.spec.safety_snapshot and observed.snapshot is None:
+        message += " No safety snapshot was taken, because no member has data."
+    return Plan(steps=submit(observed, request, Event(type="Normal", reason="Restoring", message=message)))
 
 
-def _check_name_conflict(observed: Observation) -> RestoreStep | None:
+def _check_name_conflict(observed: Observation) -> Outcome:
     """Reject an existing EtcdCluster that this restore did not create."""
     if observed.cluster is None or observed.has_created_cluster:
         return None
@@ -329,14 +350,14 @@ def _check_name_conflict(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.CLUSTER_ALREADY_EXISTS, message=message)
 
 
-def _check_cluster_deleted(observed: Observation) -> RestoreStep | None:
+def _check_cluster_deleted(observed: Observation) -> Outcome:
     if observed.cluster is not None or observed.restore.status.phase in (None, "Pending"):
         return None
     message = f"EtcdCluster {observed.cluster_name} was deleted. To restore it again, create another EtcdRestore."
     return Problem(reason=RestoreReason.CLUSTER_DELETED, message=message)
 
 
-def _check_bootstrap_failed(observed: Observation) -> RestoreStep | None:
+def _check_bootstrap_failed(observed: Observation) -> Outcome:
     """Report a failed bootstrap without ending the restore, because the user can still correct the EtcdCluster."""
     is_bootstrapping = observed.cluster is not None and not observed.cluster.status.bootstrap
     if not is_bootstrapping or observed.progress is None or observed.progress.phase != "Failed":
@@ -348,7 +369,7 @@ def _check_bootstrap_failed(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.BOOTSTRAP_FAILED, message=message)
 
 
-def _check_superseded(observed: Observation) -> RestoreStep | None:
+def _check_superseded(observed: Observation) -> Outcome:
     """Detect a later restore. The EtcdCluster reports only its last restore, which has a cluster ID after cutover."""
     progress = observed.cluster.status.restore if observed.cluster else None
     if progress is None or progress.id == observed.id or progress.cluster_id is None:
@@ -357,13 +378,16 @@ def _check_superseded(observed: Observation) -> RestoreStep | None:
     return Problem(reason=RestoreReason.SUPERSEDED, message=message)
 
 
-def _create_cluster(observed: Observation) -> RestoreStep | None:
+def _create_cluster(observed: Observation) -> Outcome:
     assert isinstance(observed.source, RestoreSource)
     new_cluster = observed.restore.spec.new_cluster
-    if observed.cluster is None and new_cluster and TOO_LARGE in new_cluster.spec:
+    if observed.cluster is not None:
+        return None
+    if new_cluster and TOO_LARGE in new_cluster.spec:
         message = NEW_CLUSTER_SPEC_LIMIT.describe("spec.newCluster.spec")
         return Problem(reason=RestoreReason.REQUEST_REJECTED, message=message)
-    return CreateCluster(observed.source) if observed.cluster is None else None
+    event = Event(type="Normal", reason="ClusterCreated", message=f"Created EtcdCluster {observed.cluster_name}.")
+    return Plan(steps=(Create(manifest=build_cluster(observed, observed.source), may_exist=True, event=event),))
 
 
 _IN_PLACE_RULES: tuple[Rule, ...] = (

@@ -1,0 +1,1 @@
+"""Decides the steps of an EtcdRestore. No function here does I/O."""

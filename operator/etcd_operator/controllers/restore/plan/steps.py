@@ -1,0 +1,108 @@
+"""The steps of an EtcdRestore, and the objects that it creates."""
+
+from dataclasses import dataclass, field
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, RestoreSource
+from etcd_operator.controllers.restore.state import Observation
+from etcd_operator.core.backup.restorable import damaged_backup_status
+from etcd_operator.core.kube.conditions import Event, as_json
+from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_FINALIZER, RESTORE_SOURCE, Manifest
+from etcd_operator.core.problem import sentences
+from etcd_operator.core.steps import Patch, Step, describe_object, update_metadata
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SetRequest(Patch):
+    """Annotate the EtcdCluster with the request, or withdraw the request if it is None."""
+
+    request: RestoreRequest | None
+
+    def changes(self) -> Manifest:
+        value = self.request.model_dump_json(by_alias=True, exclude_none=True) if self.request else None
+        return {"metadata": {"annotations": {RESTORE_ANNOTATION: value}}}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MarkDamaged(Step):
+    """Mark an EtcdBackup as damaged, so that schedules do not count it as good and restores do not use it."""
+
+    backup: Manifest = field(repr=False)
+    status: Manifest
+
+    def action(self) -> str:
+        return f"update the status of {describe_object(self.backup)}"
+
+
+def set_request(observed: Observation, request: RestoreRequest | None, event: Event | None = None) -> Step:
+    """Return a step that fails if the EtcdCluster has changed since it was read.
+
+    Another restore may have been requested, or the members may have begun to switch to the restored data.
+    """
+    assert observed.cluster is not None
+    version = observed.cluster.metadata.resource_version
+    return SetRequest(
+        kind="EtcdCluster", name=observed.cluster_name, resource_version=version, request=request, event=event
+    )
+
+
+def submit(observed: Observation, request: RestoreRequest, event: Event | None = None) -> tuple[Step, ...]:
+    """Submit a request. The finalizer comes first, so that a deletion of the EtcdRestore withdraws the request."""
+    finalizer = update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: True})
+    return (*finalizer, set_request(observed, request, event))
+
+
+def mark_damaged_backup(observed: Observation) -> tuple[Step, ...]:
+    """Return the step that marks the source EtcdBackup, if this restore found it damaged."""
+    if observed.damaged_backup is None:
+        return ()
+    status = damaged_backup_status(EtcdBackup.model_validate(observed.damaged_backup), observed.damage, observed.at)
+    reason = f"EtcdRestore {observed.restore.metadata.name} rejected this backup: {sentences(observed.damage)}"
+    return (MarkDamaged(backup=observed.damaged_backup, status=as_json(status), reason=reason),)
+
+
+def build_safety_snapshot(observed: Observation) -> Manifest:
+    """Build the EtcdBackup that saves the pre-restore data to the same store as the source backup.
+
+    It has no owner and never expires, because only the user knows when that data is no longer needed.
+    """
+    assert isinstance(observed.source, RestoreSource)
+    store = observed.source.location.store.model_dump(by_alias=True, exclude_none=True, mode="json")
+    spec: Manifest = {"clusterRef": {"name": observed.cluster_name}, "store": store}
+    annotations = {}
+    if observed.snapshot_recipients:
+        spec["encryption"] = {"recipients": list(observed.snapshot_recipients)}
+    elif observed.restore.spec.from_.location and observed.source.location.name:
+        annotations[RESTORE_SOURCE] = observed.source.location.name
+    return {
+        "apiVersion": f"{GROUP}/v1alpha1",
+        "kind": "EtcdBackup",
+        "metadata": {
+            "name": observed.snapshot_name,
+            "namespace": observed.restore.metadata.namespace,
+            "labels": {SAFETY_SNAPSHOT_LABEL: observed.restore.metadata.name},
+            "annotations": annotations,
+        },
+        "spec": spec,
+    }
+
+
+def build_cluster(observed: Observation, source: RestoreSource) -> Manifest:
+    """Build the EtcdCluster for `spec.newCluster`. It has no owner, so it outlives the EtcdRestore."""
+    desired = observed.restore.spec.new_cluster
+    assert desired is not None
+    location = source.location.model_dump(by_alias=True, exclude_none=True, mode="json")
+    bootstrap: Manifest = {"from": {"location": location}}
+    if decryption := observed.restore.spec.decryption:
+        bootstrap["decryption"] = as_json(decryption)
+    return {
+        "apiVersion": f"{GROUP}/v1alpha1",
+        "kind": "EtcdCluster",
+        "metadata": {
+            "name": desired.name,
+            "namespace": observed.restore.metadata.namespace,
+            "annotations": {CREATED_BY_RESTORE: observed.restore.request_id},
+        },
+        "spec": {**desired.spec, "bootstrap": bootstrap},
+    }

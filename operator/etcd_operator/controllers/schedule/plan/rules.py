@@ -1,0 +1,63 @@
+"""Chooses the steps of an EtcdBackupSchedule: the backup to create, and the backups to delete."""
+
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.controllers.schedule.plan.backups import build_backup
+from etcd_operator.controllers.schedule.plan.retention import expired_backups
+from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.core.backup.encryption import describe_invalid_recipient
+from etcd_operator.core.helper.settings import helper_problems
+from etcd_operator.core.kube.conditions import Event
+from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER
+from etcd_operator.core.problem import sentences
+from etcd_operator.core.steps import Create, Delete, MergePatch, Plan, Step
+from etcd_operator.core.timetable import InvalidScheduleError, Timetable
+
+#: Poll interval while a due run waits for a restore.
+RESTORE_POLL_SECONDS = 30.0
+
+
+def validated_timetable(schedule: EtcdBackupSchedule) -> Timetable:
+    """Return the schedule's run times. Raises `InvalidScheduleError` if its spec cannot produce a backup."""
+    spec = schedule.spec
+    if spec.encryption and (message := describe_invalid_recipient(spec.encryption.recipients)):
+        raise InvalidScheduleError(message)
+    if problems := helper_problems(HelperSpec(resources=spec.resources, pod_template=spec.pod_template), "spec"):
+        raise InvalidScheduleError(sentences(*problems))
+    return Timetable(spec.schedule, spec.time_zone)
+
+
+def plan_run(observed: Observation, timetable: Timetable) -> Plan:
+    """Create the EtcdBackup of the run that is due, or report why that run does not start."""
+    run = find_due_run(observed, timetable)
+    if not isinstance(run, Run):
+        return Plan(problem=run)
+    restore = observed.cluster.restore
+    if restore and restore.phase in ("Stopping", "Starting", "RollingBack"):  # The cluster ID is about to change.
+        problem = run_not_started("The next backup is waiting for a restore to finish.")
+        return Plan(problem=problem, requeue_after=RESTORE_POLL_SECONDS)
+    manifest = build_backup(observed.schedule, run)
+    name = manifest["metadata"]["name"]
+    replaced = [f"EtcdBackup {name} replaces {old.name}, which has not finished. {old.message}" for old in run.replaces]
+    event = Event(type="Normal", reason="BackupReplaced", message=sentences(*replaced)) if replaced else None
+    return Plan(steps=(Create(manifest=manifest, event=event),))
+
+
+def obsolete_backups(observed: Observation, timetable: Timetable) -> list[BackupRecord]:
+    """Return the replaced and expired backups. A restore may still use them."""
+    expired = expired_backups(observed.backups, observed.schedule.spec.retention, timetable, observed.succession)
+    return [record for record in (*observed.replaced_backups, *expired) if not record.terminating]
+
+
+def delete_backup(record: BackupRecord) -> tuple[Step, ...]:
+    """Delete an EtcdBackup and its stored data. A backup that never started has no data.
+
+    `spec.deletionPolicy` changes to Delete only now, so that deleting the namespace by mistake keeps stored data.
+    """
+    delete = Delete(kind="EtcdBackup", name=record.name, uid=record.uid)
+    if record.pending or (record.deletion_policy == "Delete" and STORED_BACKUP_FINALIZER in record.finalizers):
+        return (delete,)
+    finalizers = sorted({*record.finalizers, STORED_BACKUP_FINALIZER})
+    body = {"metadata": {"finalizers": finalizers}, "spec": {"deletionPolicy": "Delete"}}
+    return MergePatch(kind="EtcdBackup", name=record.name, resource_version=record.resource_version, body=body), delete
