@@ -5287,6 +5287,19 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  phase:
+                    description: 'State of the rollout. The UpToDate condition explains it.
+
+
+                      Deferred: it is skipped, or waits for the user or the cluster. Queued: it waits for other
+                      clusters. Running: the pods are restarting. Failed: no other cluster starts until this rollout
+                      completes or is skipped.'
+                    enum:
+                    - Deferred
+                    - Queued
+                    - Running
+                    - Failed
+                    type: string
                   revision:
                     description: 'Identifies the change.
 
@@ -5421,6 +5434,12 @@ spec:
                 - quorumLostAt
                 - phase
                 type: object
+              restartStartedAt:
+                description: Time when the current rolling restart began. Omitted while a member's pod or volume
+                  has a known problem.
+                format: date-time
+                maxLength: 64
+                type: string
               restore:
                 description: Progress of the most recent restore, if any.
                 properties:

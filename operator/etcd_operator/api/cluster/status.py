@@ -115,6 +115,9 @@ class Bootstrap(ApiModel):
     """Time when the bootstrap was recorded, after a quorum responded."""
 
 
+OperatorRolloutPhase = Literal["Deferred", "Queued", "Running", "Failed"]
+
+
 class OperatorRollout(ApiModel):
     """A restart that is needed because an upgraded operator generates different pod templates or configuration."""
 
@@ -126,6 +129,12 @@ class OperatorRollout(ApiModel):
     """
     changes: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """What changes: paths in the members' pod template (pod) and etcd configuration (config), and the proxy."""
+    phase: OperatorRolloutPhase = "Deferred"
+    """State of the rollout. The UpToDate condition explains it.
+
+    Deferred: it is skipped, or waits for the user or the cluster. Queued: it waits for other clusters.
+    Running: the pods are restarting. Failed: no other cluster starts until this rollout completes or is skipped.
+    """
     started_at: Time | None = None
     """Time when the rollout started. While it is set, the cluster counts toward the limit of concurrent rollouts."""
 
@@ -214,6 +223,8 @@ class EtcdClusterStatus(ApiModel):
     """Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot take over such a prefix."""
     pending_changes: Annotated[tuple[LongText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Spec changes that are not applied yet, each with the reason."""
+    restart_started_at: Time | None = None
+    """Time when the current rolling restart began. Omitted while a member's pod or volume has a known problem."""
     operator_rollout: OperatorRollout | None = None
     """The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports its state."""
     agent: AgentStatus | None = None

@@ -3075,6 +3075,12 @@ spec:
                   items:
                     type: string
                     maxLength: 4096
+                restartStartedAt:
+                  description: Time when the current rolling restart began. Omitted while a member's pod or volume
+                    has a known problem.
+                  type: string
+                  format: date-time
+                  maxLength: 64
                 operatorRollout:
                   description: The unfinished rollout after an operator upgrade, if any. The UpToDate condition
                     reports its state.
@@ -3098,6 +3104,17 @@ spec:
                       items:
                         type: string
                         maxLength: 512
+                    phase:
+                      description: |-
+                        State of the rollout. The UpToDate condition explains it.
+
+                        Deferred: it is skipped, or waits for the user or the cluster. Queued: it waits for other clusters. Running: the pods are restarting. Failed: no other cluster starts until this rollout completes or is skipped.
+                      type: string
+                      enum:
+                        - Deferred
+                        - Queued
+                        - Running
+                        - Failed
                     startedAt:
                       description: Time when the rollout started. While it is set, the cluster counts toward the
                         limit of concurrent rollouts.

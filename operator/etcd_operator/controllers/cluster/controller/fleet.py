@@ -14,7 +14,6 @@ from datetime import datetime, timedelta
 import structlog
 from pydantic import ValidationError
 
-from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
@@ -25,8 +24,8 @@ from etcd_operator.controllers.cluster.state.fleet import (
     Turn,
     decide_turn,
     fleet_entry,
+    is_queued,
     next_clusters,
-    rollout_reason,
 )
 from etcd_operator.core.kube.shards import select_shard
 from etcd_operator.core.kube.views import KubeObject
@@ -61,7 +60,7 @@ class Fleet:
 
         If the list fails, `turn` reports the failure in its message.
         """
-        if self._settings.rollout_mode == "Manual" or rollout_reason(cluster.status) != Reason.ROLLOUT_PENDING:
+        if self._settings.rollout_mode == "Manual" or not is_queued(cluster.status):
             return
         # A listed cluster that counts toward the limit may have been deleted before its first reconcile.
         if self._listed is not None and not any(entry.started_at for entry in self._listed.values()):
@@ -82,14 +81,14 @@ class Fleet:
         self._listed = {name: entry for name, entry in entries.items() if name not in self._reconciled}
 
     def turn(self, cluster: EtcdCluster) -> Turn:
-        """Return whether the cluster may start a rollout. Its stored status must already report it as pending."""
+        """Return whether the cluster may start a rollout. Its stored status must already report it as queued."""
         name = _name_of(cluster)
         entry = self._reconciled.get(name)
         if entry is not None and entry.started_at:
             return Turn(may_start=True)  # The status write may have failed, or may not be visible yet.
         if self._settings.rollout_mode == "Manual":
             return Turn(needs_approval=True)
-        if rollout_reason(cluster.status) != Reason.ROLLOUT_PENDING:
+        if not is_queued(cluster.status):
             return Turn()
         if self._listed is None:
             return Turn(message=self._list_problem) if self._list_problem else Turn()
@@ -104,7 +103,7 @@ class Fleet:
         This also marks the cluster as recently seen, so that it keeps its place among the waiting clusters.
         """
         entry = self._reconciled.get((namespace, name))
-        if entry is None or entry.reason != Reason.ROLLOUT_PENDING:
+        if entry is None or entry.phase != "Queued":
             return False
         if self._listed is None:
             return True
@@ -164,4 +163,4 @@ def _entry_before_reconcile(live: KubeObject, now: datetime) -> FleetEntry:
     except ValidationError:
         status = EtcdClusterStatus()  # The operator does not reconcile such a cluster, and reports it in an event.
     entry = fleet_entry(live.annotations, status, now)
-    return entry if entry.started_at else replace(entry, reason=Reason.ROLLOUT_PENDING)
+    return entry if entry.started_at else replace(entry, phase="Queued")

@@ -95,7 +95,7 @@ def schedule_polls(
         evaluation_delay=min([delay, *_seconds_until_deadlines(state, status)]),
         health_check_interval=jitter * (MIN_HEALTH_CHECK_SECONDS + HEALTH_CHECK_SECONDS_PER_CLUSTER * cluster_count),
         priority=priority,
-        are_events_urgent=state.published,
+        are_events_urgent=_has_client_service(state),
     )
 
 
@@ -134,12 +134,16 @@ def _jitter(observed: Observation) -> float:
 
 def is_impaired(state: ClusterState, plan: Plan) -> bool:
     """Whether a cluster that has served clients lacks a member or rejects writes, and the operator may repair it."""
-    if not state.published or state.observed.cluster.spec.paused or state.desired.is_shut_down:
+    if not _has_client_service(state) or state.observed.cluster.spec.paused or state.desired.is_shut_down:
         return False
     membership = state.membership
     if membership.unhealthy or membership.learners or not all(map(is_fence, membership.alarms)):
         return True
     return plan.operation in (*_OFFLINE_OPERATIONS, OperationName.MEMBERSHIP_CHANGE)
+
+
+def _has_client_service(state: ClusterState) -> bool:
+    return state.desired.names.client_service in state.observed.objects.services
 
 
 def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, has_rejections: bool) -> bool:

@@ -25,6 +25,7 @@ from etcd_operator.controllers.cluster.controller.finalizer import (
 )
 from etcd_operator.controllers.cluster.controller.fleet import Fleet
 from etcd_operator.controllers.cluster.controller.health_check import HealthCheck
+from etcd_operator.controllers.cluster.controller.missing_pods import MissingPods
 from etcd_operator.controllers.cluster.controller.polling import (
     MAX_CLUSTERS_WITH_COMPLETE_CHECKS,
     PollSchedule,
@@ -49,10 +50,10 @@ from etcd_operator.controllers.cluster.operations.common.rejections import STATU
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome, Plan, RecordBootstrap, Step
 from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
-from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT_SECONDS, awaited_pods
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import Observation, Refusals
+from etcd_operator.controllers.cluster.status.available import has_had_clients
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.core.etcd.errors import EtcdError
@@ -110,8 +111,7 @@ class ClusterMemory(Memory):
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
     refusals: Refusals = field(default_factory=dict)
     template_check: TemplateCheck = field(default_factory=TemplateCheck)
-    #: Since when each member has been waiting for a pod from a new template.
-    pods_awaited_since: dict[str, float] = field(default_factory=dict)
+    missing_pods: MissingPods = field(default_factory=MissingPods)
 
 
 @dataclass(frozen=True, slots=True)
@@ -320,7 +320,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._report_steps(current, Plan(steps=confirmed))
 
     def _report_steps(self, current: Evaluation, completed: Plan) -> None:
-        self._emit_events(current.live.raw, events_for_steps(completed, published=current.state.published))
+        self._emit_events(current.live.raw, events_for_steps(completed, published=has_had_clients(current.state)))
 
     def _plan(self, memory: ClusterMemory, state: ClusterState) -> Plan:
         """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
@@ -371,16 +371,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         state = derive_state(observed)
         if rejected_pods := await memory.template_check.find_rejections(self._kube, state, self._clock.monotonic()):
             state = derive_state(replace(observed, template_rejections=rejected_pods))
-        state = self._with_overdue_pods(memory, state)
+        state = memory.missing_pods.add_to(state)
         return Evaluation(memory, live, state, self._plan(memory, state))
-
-    def _with_overdue_pods(self, memory: ClusterMemory, state: ClusterState) -> ClusterState:
-        now = self._clock.monotonic()
-        previous = memory.pods_awaited_since
-        awaited = {name: previous.get(name, now) for name in awaited_pods(state)}
-        memory.pods_awaited_since = awaited
-        overdue = frozenset(name for name, since in awaited.items() if now - since >= POD_CREATION_TIMEOUT_SECONDS)
-        return replace(state, observed=replace(state.observed, overdue_pods=overdue))
 
     def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
         memory, plan, now = current.memory, current.plan, self._clock.monotonic()

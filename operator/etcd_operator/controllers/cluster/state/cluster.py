@@ -35,20 +35,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     find_cluster_record,
 )
 from etcd_operator.controllers.cluster.state.trust import signing_ca
-from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import Problem
-
-#: Reasons of the Available condition that mean that clients have never had access.
-UNPUBLISHED_REASONS = {
-    Reason.BOOTSTRAPPING,
-    Reason.CREATING_CLIENT_ACCESS,
-    Reason.STARTING,
-    Reason.INVALID_SPEC,
-    Reason.COPIED_DATA,
-    Reason.NAME_CONFLICT,
-    Reason.RECORD_UNREADABLE,
-    Reason.UNEXPECTED_DATA,
-}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -62,7 +49,6 @@ class ClusterState:
         pending: The fields in which the user's spec differs from the applied spec, which is the one that the members
             run.
         initialized: The ConfigMap or the StatefulSet has a `ClusterRecord`. Bootstrap may still be in progress.
-        published: The stored Available condition shows that clients have been given access to the cluster.
         rotating_ca: The CA that is being rotated, if any.
         preflight_problem: The most severe problem that `preflight` found, if any.
         activity: By the name of each operation, the function that returns whether it is in progress.
@@ -77,7 +63,6 @@ class ClusterState:
     version_mismatch: str | None
     pending: tuple[str, ...]
     initialized: bool
-    published: bool
     rotating_ca: StoredCA | None
     preflight_problem: PreflightProblem | None
     activity: Mapping[str, Callable[["ClusterState"], bool]]
@@ -97,7 +82,6 @@ class ClusterState:
         preflight_problem = find_preflight_problem(observed, desired)
         observed = limit_scale_up(observed, desired)
         spec = observed.cluster.spec
-        available = find_condition(observed.cluster.status.conditions, "Available")
         initialized = find_cluster_record(observed) is not None
         adoption = None if initialized else adoption_problem(spec, desired.spec)
         return cls(
@@ -115,7 +99,6 @@ class ClusterState:
             version_mismatch=version_mismatch(observed, desired),
             pending=pending_spec_paths(_requested_spec(observed, desired), desired.spec),
             initialized=initialized,
-            published=available is not None and available.reason not in UNPUBLISHED_REASONS,
             rotating_ca=_find_rotating_ca(observed, desired),
             preflight_problem=preflight_problem,
             activity=activity,

@@ -11,12 +11,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.api.cluster.status import EtcdClusterStatus, OperatorRolloutPhase
 from etcd_operator.core.kube.names import ROLLOUT_ORDER
 
-UP_TO_DATE = "UpToDate"
 #: A rollout that takes longer counts as failed until it completes.
 ROLLOUT_TIMEOUT = timedelta(minutes=15)
 #: A waiting cluster that has not been reconciled for this long is skipped in the queue, so that it cannot block others.
@@ -45,9 +42,9 @@ class Turn:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FleetEntry:
-    """What the other clusters need to know about one cluster. `reason` is that of its UpToDate condition."""
+    """What the other clusters need to know about one cluster. `phase` is `None` if it needs no rollout."""
 
-    reason: str
+    phase: OperatorRolloutPhase | None
     order: int
     started_at: datetime | None
     seen_at: datetime
@@ -56,17 +53,15 @@ class FleetEntry:
 def fleet_entry(annotations: Mapping[str, str], status: EtcdClusterStatus, now: datetime) -> FleetEntry:
     rollout = status.operator_rollout
     return FleetEntry(
-        reason=rollout_reason(status),
+        phase=rollout.phase if rollout else None,
         order=rollout_order(annotations) or 0,
         started_at=rollout.started_at if rollout else None,
         seen_at=now,
     )
 
 
-def rollout_reason(status: EtcdClusterStatus) -> str:
-    """Return the reason of the UpToDate condition, or "" if there is none."""
-    condition = find_condition(status.conditions, UP_TO_DATE)
-    return condition.reason if condition else ""
+def is_queued(status: EtcdClusterStatus) -> bool:
+    return status.operator_rollout is not None and status.operator_rollout.phase == "Queued"
 
 
 def rollout_order(annotations: Mapping[str, str]) -> int | None:
@@ -110,7 +105,7 @@ def is_overdue(started_at: datetime | None, now: datetime) -> bool:
 
 def _has_failed(entry: FleetEntry, now: datetime) -> bool:
     # A cluster that cannot be reconciled does not report its own timeout.
-    return entry.reason == Reason.ROLLOUT_FAILED or is_overdue(entry.started_at, now)
+    return entry.phase == "Failed" or is_overdue(entry.started_at, now)
 
 
 def _waiting_places(fleet: Mapping[ClusterName, FleetEntry], now: datetime) -> list[tuple[int, ClusterName]]:
@@ -119,5 +114,5 @@ def _waiting_places(fleet: Mapping[ClusterName, FleetEntry], now: datetime) -> l
     return [
         (entry.order, name)
         for name, entry in fleet.items()
-        if entry.reason == Reason.ROLLOUT_PENDING and now - entry.seen_at < timeout
+        if entry.phase == "Queued" and now - entry.seen_at < timeout
     ]

@@ -281,6 +281,8 @@ class Observation:
     refusals: Refusals = field(default_factory=dict)
     #: The API server's dry-run rejections of the pod template, by spec revision. See `observe.template_check`.
     template_rejections: Mapping[str, str] = field(default_factory=dict)
+    #: Since when any member that should run has had no pod.
+    pods_missing_since: datetime | None = None
     #: The members whose pod has not been created from a new template in time. See `operations.rollout.revert`.
     overdue_pods: frozenset[str] = frozenset()
     #: During a CA rotation, the result of a handshake with each member, using a certificate from the newest CA.

@@ -33,6 +33,25 @@ _FENCED_MESSAGE = (
 )
 
 
+#: Reasons of the Available condition that mean that clients have never had access.
+_REASONS_BEFORE_CLIENTS = {
+    Reason.BOOTSTRAPPING,
+    Reason.CREATING_CLIENT_ACCESS,
+    Reason.STARTING,
+    Reason.INVALID_SPEC,
+    Reason.COPIED_DATA,
+    Reason.NAME_CONFLICT,
+    Reason.RECORD_UNREADABLE,
+    Reason.UNEXPECTED_DATA,
+}
+
+
+def has_had_clients(state: ClusterState) -> bool:
+    """Whether the user has been told that clients have access. This only chooses the words of the next report."""
+    available = find_condition(state.observed.cluster.status.conditions, "Available")
+    return available is not None and available.reason not in _REASONS_BEFORE_CLIENTS
+
+
 def available_condition(state: ClusterState, reports: Reports) -> ConditionState:
     members = state.membership
     responding = f"{members.responding_count} of {len(members.members)} members respond."
@@ -45,9 +64,11 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
     if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
         return _closed_to_clients(state)
     if members.quorum is Quorum.HEALTHY and (missing := _describe_missing_access(state)):
-        return _unavailable(Reason.CLIENT_ACCESS_MISSING if state.published else Reason.CREATING_CLIENT_ACCESS, missing)
+        return _unavailable(
+            Reason.CLIENT_ACCESS_MISSING if has_had_clients(state) else Reason.CREATING_CLIENT_ACCESS, missing
+        )
     if is_in_cutover(state):
-        reason = Reason.RESTORING if state.published else Reason.STARTING
+        reason = Reason.RESTORING if has_had_clients(state) else Reason.STARTING
         return _unavailable(reason, cutover_delay_message(state) or CUTOVER_MESSAGE)
     if is_starting(state):
         return _unavailable(Reason.STARTING, "The members are starting on retained volumes.", responding)
@@ -70,7 +91,7 @@ def _unavailable(reason: str, *messages: str | None) -> ConditionState:
 
 def _closed_to_clients(state: ClusterState) -> ConditionState:
     restored = state.desired.restored
-    if not state.published:
+    if not has_had_clients(state):
         reason = Reason.CREATING_CLIENT_ACCESS
     elif restored is not None and restored.phase == "Starting":
         reason = Reason.RESTORING
@@ -92,7 +113,7 @@ def _with_quorum(state: ClusterState, reports: Reports) -> ConditionState:
             "The restored data contains a fence, which is an alarm that a migration raised to block writes. The "
             "cluster rejects writes until the operator disarms the alarm."
         )
-        return _unavailable(Reason.RESTORING if state.published else Reason.STARTING, message)
+        return _unavailable(Reason.RESTORING if has_had_clients(state) else Reason.STARTING, message)
     if alarm:
         return _unavailable(alarm.reason, alarm.message)
     members = state.membership
@@ -155,7 +176,7 @@ def _has_pending_pod(member: MemberState) -> bool:
 
 def is_starting(state: ClusterState) -> bool:
     """Whether the members are starting on retained volumes within the grace period, before clients have had access."""
-    if state.published or state.membership.quorum is Quorum.HEALTHY:
+    if has_had_clients(state) or state.membership.quorum is Quorum.HEALTHY:
         return False
     stateful_set = state.observed.stateful_set
     return stateful_set is None or stateful_set.age(state.observed.at) < MEMBER_STARTUP_GRACE_PERIOD

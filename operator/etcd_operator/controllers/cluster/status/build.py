@@ -38,7 +38,7 @@ from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.prefix_owners import prefix_owners
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.access_control import access_control_status
-from etcd_operator.controllers.cluster.status.available import available_condition
+from etcd_operator.controllers.cluster.status.available import available_condition, has_had_clients
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
 from etcd_operator.controllers.cluster.status.deletion import deletion_condition
 from etcd_operator.controllers.cluster.status.operator_rollout import evaluate_operator_rollout
@@ -143,7 +143,7 @@ def _evaluate_conditions(state: ClusterState, reports: Reports, outcome: Outcome
     if blocker is None:
         return available, progressing, degraded
     is_halted = state.is_blocked(Scope.EVERYTHING)
-    has_run = state.published and state.observed.cluster.status.bootstrap is not None
+    has_run = has_had_clients(state) and state.observed.cluster.status.bootstrap is not None
     never_started = is_halted and not has_run and state.membership.quorum is not Quorum.HEALTHY
     if never_started:
         available = ConditionState("Available", "False", blocker.reason, blocker.message)

@@ -13,12 +13,15 @@ from etcd_operator.controllers.cluster.operations.common.operation import Report
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import find_operator_rollout, is_skipped
 from etcd_operator.controllers.cluster.state.fence import migration_fences
-from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, UP_TO_DATE, Turn, is_overdue, rollout_order
+from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, Turn, is_overdue, rollout_order
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, ROLLOUT_ORDER, SKIP_ROLLOUT
 from etcd_operator.core.problem import sentences
+
+UP_TO_DATE = "UpToDate"
+_SUMMARY = "The operator was upgraded and generates different pods, so the pods must restart."
 
 
 def evaluate_operator_rollout(
@@ -40,29 +43,34 @@ def evaluate_operator_rollout(
         return None, ConditionState(
             UP_TO_DATE, "True", Reason.TEMPLATES_CURRENT, "No pod has to restart for an operator upgrade."
         )
+    deferred = rollout.model_copy(update={"phase": "Deferred", "started_at": None})
     if is_skipped(cluster, rollout):
         message = (
             f"The pod restart for the operator upgrade is skipped. To allow it, remove the annotation {SKIP_ROLLOUT}."
         )
-        return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_SKIPPED, message)
+        return deferred, _outdated(Reason.ROLLOUT_SKIPPED, message)
     outage = reports.first(ReportKind.OUTAGE)
     if outage or migration_fences(state):
         end = "the cluster has resumed" if outage else "the migration's fence is lifted"
         message = f"The pod restart for the operator upgrade waits until {end}. Other clusters do not wait for it."
-        return rollout.model_copy(update={"started_at": None}), _outdated(Reason.ROLLOUT_DEFERRED, message)
+        return deferred, _outdated(Reason.ROLLOUT_DEFERRED, message)
     if rollout.started_at is None:
         if waiting := _check_start(state, rollout, turn, phase):
-            return rollout, waiting
+            return deferred, waiting
+        if not turn.may_start and not _is_approved(state, rollout):
+            queued = _outdated(Reason.ROLLOUT_PENDING, _SUMMARY, turn.message, _describe_approval(rollout))
+            return rollout.model_copy(update={"phase": "Queued"}), queued
         rollout = rollout.model_copy(update={"started_at": state.observed.at})
     if problem := _describe_failure(state, rollout, progressing, degraded):
-        return rollout, _outdated(
+        return rollout.model_copy(update={"phase": "Failed"}), _outdated(
             Reason.ROLLOUT_FAILED,
             "The rollout of the operator upgrade has not completed, so no other cluster restarts automatically.",
             problem,
             f"Fix the cause, roll back the operator, or set the annotation {SKIP_ROLLOUT} to {rollout.revision} to "
             "continue without this cluster.",
         )
-    return rollout, _outdated(Reason.ROLLOUT_IN_PROGRESS, "The pods are restarting to apply the operator upgrade.")
+    message = "The pods are restarting to apply the operator upgrade."
+    return rollout.model_copy(update={"phase": "Running"}), _outdated(Reason.ROLLOUT_IN_PROGRESS, message)
 
 
 def _outdated(reason: Reason, *messages: str) -> ConditionState:
@@ -99,30 +107,37 @@ def _unfinished_rollout(state: ClusterState, *, is_settled: bool) -> OperatorRol
 def _check_start(
     state: ClusterState, rollout: OperatorRollout, turn: Turn, phase: ClusterPhase
 ) -> ConditionState | None:
-    """Report why the rollout does not start, or return `None` if it may.
+    """Report why the rollout is deferred, or return `None` if it only needs its turn.
 
     The approval annotation overrides every reason here except spec.paused, because the upgrade may fix the cluster.
     """
     cluster = state.observed.cluster
     annotations = cluster.metadata.annotations
-    summary = "The operator was upgraded and generates different pods, so the pods must restart."
-    approval = f"To start now, set the annotation {APPROVE_ROLLOUT} to {rollout.revision}."
+    approval = _describe_approval(rollout)
     if cluster.spec.paused:
         cause = "The rollout waits while spec.paused is true. Other clusters do not wait for it."
-        return _outdated(Reason.ROLLOUT_DEFERRED, summary, cause)
-    if annotations.get(APPROVE_ROLLOUT) == rollout.revision:
+        return _outdated(Reason.ROLLOUT_DEFERRED, _SUMMARY, cause)
+    if _is_approved(state, rollout):
         return None
     if state.desired.is_rolling_out:
-        return _outdated(Reason.ROLLOUT_DEFERRED, summary, "The requested rolling restart updates the members.")
+        return _outdated(Reason.ROLLOUT_DEFERRED, _SUMMARY, "The requested rolling restart updates the members.")
     if turn.needs_approval:
-        return _outdated(Reason.ROLLOUT_AWAITING_APPROVAL, summary, "The operator's rollout mode is Manual.", approval)
+        return _outdated(Reason.ROLLOUT_AWAITING_APPROVAL, _SUMMARY, "The operator's rollout mode is Manual.", approval)
     if rollout_order(annotations) is None:
         cause = f"The rollout waits, because the annotation {ROLLOUT_ORDER} is invalid. Set it to an integer."
-        return _outdated(Reason.ROLLOUT_DEFERRED, summary, cause)
+        return _outdated(Reason.ROLLOUT_DEFERRED, _SUMMARY, cause)
     if phase != "Ready":
         cause = "The rollout waits until the cluster is Ready. Other clusters do not wait for it."
-        return _outdated(Reason.ROLLOUT_DEFERRED, summary, cause, approval)
-    return None if turn.may_start else _outdated(Reason.ROLLOUT_PENDING, summary, turn.message, approval)
+        return _outdated(Reason.ROLLOUT_DEFERRED, _SUMMARY, cause, approval)
+    return None
+
+
+def _is_approved(state: ClusterState, rollout: OperatorRollout) -> bool:
+    return state.observed.cluster.metadata.annotations.get(APPROVE_ROLLOUT) == rollout.revision
+
+
+def _describe_approval(rollout: OperatorRollout) -> str:
+    return f"To start now, set the annotation {APPROVE_ROLLOUT} to {rollout.revision}."
 
 
 def _describe_failure(

@@ -37,8 +37,7 @@ from etcd_operator.core.problem import Problem, sentences
 def progressing_condition(state: ClusterState, reports: Reports, outcome: Outcome) -> ConditionState:
     """Return the result of the first check that applies.
 
-    A rejected write that does not block the current operation is only appended to the message. It must not change the
-    condition's reason, because `operations.rollout` reads the reason to recognize a rolling restart.
+    A rejected write that does not block the current operation is only appended to the message.
     """
     condition = (
         _check_preconditions(state, outcome)

@@ -29,7 +29,6 @@ from support.builders import (
     claim,
     down,
     edited,
-    etcd_cluster,
     leaderless,
     leaf_secret,
     make_ca_secret,
@@ -484,53 +483,30 @@ def _server(desired: Any) -> Manifest:
 # --- StatefulSet controller backoff -----------------------------------------------------------------------------------
 
 
-def degraded_for(seconds: int, *, nudged: int | None = None) -> Observation:
+def missing_for(seconds: float, *, nudged: float | None = None) -> Observation:
     """Build a cluster whose pod a-1 has been missing for `seconds`. The last nudge was `nudged` seconds ago."""
-    since = (NOW - timedelta(seconds=seconds)).isoformat()
-    condition = {"type": "Degraded", "status": "True", "reason": "MembersUnhealthy", "message": "a-1"}
-    observed = observation(status={"conditions": [{**condition, "lastTransitionTime": since}]})
-    if nudged is not None:
-        observed = annotated(
-            observed, "stateful_sets", "a", sync_requested_at=(NOW - timedelta(seconds=nudged)).isoformat()
-        )
-    return with_answer(without(observed, "pods", "a-1"), "a-1", None)
+    observed = replace(down(observation(), "a-1"), pods_missing_since=NOW - timedelta(seconds=seconds))
+    if nudged is None:
+        return observed
+    return annotated(observed, "stateful_sets", "a", sync_requested_at=(NOW - timedelta(seconds=nudged)).isoformat())
 
 
 @pytest.mark.parametrize(
     ("observed", "nudged"),
     [
-        pytest.param(degraded_for(2), False, id="controller just started"),
-        pytest.param(degraded_for(3), True, id="pod creation is overdue"),
-        pytest.param(degraded_for(600, nudged=700), True, id="older nudge is ignored"),
-        pytest.param(degraded_for(6, nudged=2), False, id="recently nudged"),
-        pytest.param(degraded_for(50, nudged=15), False, id="later ones wait longer"),
-        pytest.param(degraded_for(50, nudged=17), True, id="half of the previous duration suffices"),
-        pytest.param(degraded_for(3600, nudged=60), True, id="a minute is always enough"),
+        pytest.param(missing_for(2), False, id="controller just started"),
+        pytest.param(missing_for(3), True, id="pod creation is overdue"),
+        pytest.param(missing_for(600, nudged=700), True, id="older nudge is ignored"),
+        pytest.param(missing_for(6, nudged=2), False, id="recently nudged"),
+        pytest.param(missing_for(50, nudged=15), False, id="later ones wait longer"),
+        pytest.param(missing_for(50, nudged=17), True, id="half of the previous duration suffices"),
+        pytest.param(missing_for(3600, nudged=60), True, id="a minute is always enough"),
     ],
 )
 def test_stateful_set_controller_is_nudged_with_backoff(observed: Observation, nudged: bool) -> None:
     plan = plan_for(observed)
     assert annotated_by(plan) == (["a"] if nudged else [])
     assert plan.waiting.startswith("Waiting for a-1. Pod a-1 is missing.")
-
-
-def test_no_nudge_before_status_reports_missing_pod() -> None:
-    assert plan_for(with_answer(without(observation(), "pods", "a-1"), "a-1", None)).rule == "wait_for_members"
-
-
-# --- missing pods -----------------------------------------------------------------------------------------------------
-
-
-def missing_for(seconds: float, *, nudged: float | None = None) -> Observation:
-    """Build a cluster that has been Degraded for `seconds` because pod a-1 is missing."""
-    since = (NOW - timedelta(seconds=seconds)).isoformat()
-    fields = {"type": "Degraded", "status": "True", "reason": "x", "message": "x", "lastTransitionTime": since}
-    observed = observation()
-    status = {"bootstrap": observed.cluster.status.bootstrap, "conditions": [fields]}
-    observed = replace(down(observed, "a-1"), cluster=etcd_cluster(status=status))
-    if nudged is None:
-        return observed
-    return annotated(observed, "stateful_sets", "a", sync_requested_at=(NOW - timedelta(seconds=nudged)).isoformat())
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """Tests for rolling restarts and allowed version changes."""
 
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -21,7 +22,6 @@ from support.builders import (
     NOW,
     answer,
     edited,
-    etcd_cluster,
     live,
     make_desired,
     make_state,
@@ -176,10 +176,8 @@ def test_reverted_change_is_reported_as_planned_restart() -> None:
     assert only_step(observed).reason == "Member a-1 restarts next. A change was reverted."
     condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
     assert condition.reason == "RestartingMembers"
-    existing = {"type": "Progressing", "status": "True", "reason": "RestartingMembers", "message": condition.message}
     moment = "2026-11-21T11:59:59Z"
-    conditions = etcd_cluster(status={"conditions": [{**existing, "lastTransitionTime": moment}]}).status.conditions
-    status = observed.cluster.status.model_copy(update={"conditions": conditions})
+    status = observed.cluster.status.model_copy(update={"restart_started_at": NOW - timedelta(seconds=1)})
     back = simulate_restart(observed, "a-1")
     annotations = back.objects.pods["a-1"].annotations
     starting = pod("a-1", ready=False, uid="new", created=moment, annotations=annotations)
@@ -199,15 +197,7 @@ def test_earlier_restart_does_not_block_replacement() -> None:
         )
         observed = sync_objects(again)
     assert plan_for(observed).rule == "steady_state"
-    existing = {
-        "type": "Progressing",
-        "status": "True",
-        "reason": "RestartingMembers",
-        "message": "",
-        "lastTransitionTime": NOW,
-    }
-    conditions = etcd_cluster(status={"conditions": [existing]}).status.conditions
-    status = observed.cluster.status.model_copy(update={"conditions": conditions})
+    status = observed.cluster.status.model_copy(update={"restart_started_at": NOW})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
     assert make_state(observed).desired.member_record("a-1").outdated_pod
     hung = with_pod(with_answer(observed, "a-1", no_response()), "a-1", ready=False)

@@ -4,7 +4,6 @@ from datetime import timedelta
 
 import pytest
 
-from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.controller.polling import (
     HEALTH_CHECK_SECONDS_PER_CLUSTER,
     JITTER_FRACTION,
@@ -19,7 +18,7 @@ def test_waiting_clusters_keep_their_order_between_health_checks(size: int) -> N
     interval = (1 + JITTER_FRACTION) * (MIN_HEALTH_CHECK_SECONDS + HEALTH_CHECK_SECONDS_PER_CLUSTER * size)
     seen_at = NOW - timedelta(seconds=interval)
     fleet = {
-        ("ns", str(order)): FleetEntry(reason=Reason.ROLLOUT_PENDING, order=order, started_at=None, seen_at=seen_at)
+        ("ns", str(order)): FleetEntry(phase="Queued", order=order, started_at=None, seen_at=seen_at)
         for order in range(size)
     }
     assert next_clusters(fleet, limit=2, now=NOW) == [("ns", "0"), ("ns", "1")]

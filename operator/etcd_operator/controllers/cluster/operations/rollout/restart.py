@@ -9,9 +9,8 @@ target revision is the one that all members should reach. It is empty while the 
 """
 
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 
-from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, FillLog, Plan
@@ -30,7 +29,6 @@ from etcd_operator.controllers.cluster.state.desired.downgrade import member_dow
 from etcd_operator.controllers.cluster.state.desired.revision import is_rendering_outdated
 from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import sentences
 
 #: After this time, a pod is certain to have the current files. Mounted Secrets lag by up to 90 s.
@@ -216,7 +214,7 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
     """Whether the member is restarting to return to the applied spec after the user reverted a change.
 
     Once the member's configuration file is reverted, the only remaining sign of the restart is a pod that was created
-    after the Progressing condition began to report a rolling restart.
+    after `status.restartStartedAt`.
     """
     desired, member_record = state.desired, state.desired.member_record(member.name)
     if desired.target_revision != desired.revision:
@@ -225,7 +223,7 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
         return True
     if member_record.is_outdated_pod(member.pod):
         return True
-    since = _restart_reported_since(state)
+    since = state.observed.cluster.status.restart_started_at
     if since is None or not member_record.outdated_pod or _has_recovered(member):
         return False
     return member.pod is None or member.pod.created_at >= since
@@ -233,12 +231,6 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
 
 def _has_recovered(member: MemberState) -> bool:
     return member.healthy and member.is_pod_ready
-
-
-def _restart_reported_since(state: ClusterState) -> datetime | None:
-    """Return the last transition time of Progressing if it reports a rolling restart, otherwise `None`."""
-    condition = find_condition(state.observed.cluster.status.conditions, "Progressing")
-    return condition.last_transition_time if condition and condition.reason == Reason.RESTARTING_MEMBERS else None
 
 
 def describe_rolling_restart(state: ClusterState) -> str | None:
@@ -285,10 +277,10 @@ def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:
 
 
 def _was_restarted_for_rotation(state: ClusterState, member: MemberState) -> bool:
-    """Whether the status reports a rolling restart during a CA rotation, and the restart has reached this member."""
+    """Whether a rolling restart for a CA rotation has started, and has reached this member."""
     if state.rotating_ca is None or state.rotating_ca.phase is Phase.REISSUE:
         return False
-    if _restart_reported_since(state) is None:
+    if state.observed.cluster.status.restart_started_at is None:
         return False
     return member.pod is None or member.pod.is_terminating or not sides_to_restart_for(state.desired, member.pod)
 

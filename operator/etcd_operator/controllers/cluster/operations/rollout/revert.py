@@ -6,6 +6,7 @@ rule detects this with a timeout and not from events, because Kubernetes drops r
 """
 
 from dataclasses import replace
+from datetime import timedelta
 from textwrap import shorten
 
 from etcd_operator.api.cluster.reasons import Reason
@@ -20,7 +21,7 @@ from etcd_operator.core.kube.names import RESTART, REVISION
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem
 
 #: A full quota rejects the new pod until the quota controller has noticed the deletion, so one failure is not enough.
-POD_CREATION_TIMEOUT_SECONDS = 30
+POD_CREATION_TIMEOUT = timedelta(seconds=30)
 
 
 def awaited_pods(state: ClusterState) -> list[str]:
@@ -47,7 +48,7 @@ def revert_rejected_rollout(state: ClusterState) -> Plan | None:
     overdue = [name for name in awaited_pods(state) if name in state.observed.overdue_pods]
     if not overdue or must_finish_upgrade(state.observed, desired, desired.spec):
         return None
-    cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT_SECONDS} s"
+    cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT.seconds} s"
     if rejection := diagnose_pod_creation(state.observed.warning_events):
         cause += f" ({shorten(rejection.message, MAX_CAUSE_CHARACTERS)})"
     member_records = {name: replace(desired.member_record(name), revision="") for name in overdue}

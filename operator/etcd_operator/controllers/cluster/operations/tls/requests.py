@@ -8,7 +8,6 @@ deleted when they are no longer needed, so no request exists in steady state.
 from dataclasses import dataclass
 from datetime import timedelta
 
-from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.steps import (
     Delete,
     Plan,
@@ -178,10 +177,12 @@ def _claim_problems(state: ClusterState) -> list[Problem]:
 def describe_request_problem(state: ClusterState) -> str | None:
     """Describe a refused CA claim, or else the first request that failed or has been pending for too long.
 
-    A problem that the status already reports stays reported while its request is retried.
+    The Secret with the keys exists until no request is needed. If it is older than `RETRY_DELAY`, a request has been
+    failing or pending for long, so its retry gets no grace period.
     """
     observed = state.observed
-    is_reported = any(item.reason == Reason.CERTIFICATE_NOT_ISSUED for item in observed.cluster.status.conditions)
+    key_secret = observed.objects.secrets.get(state.desired.names.request_keys)
+    is_retry = key_secret is not None and key_secret.age(observed.at) >= RETRY_DELAY
     failed = [problem.message for problem in _claim_problems(state) if not problem.transient]
     overdue = []
     for item in _needed_requests(state):
@@ -190,7 +191,7 @@ def describe_request_problem(state: ClusterState) -> str | None:
             continue
         if not item.problem.transient:
             failed.append(item.problem.message)
-        elif is_reported or (live and live.age(observed.at) >= PENDING_GRACE_PERIOD):
+        elif is_retry or (live and live.age(observed.at) >= PENDING_GRACE_PERIOD):
             overdue.append(item.problem.message)
     return next(iter(failed + overdue), None)
 

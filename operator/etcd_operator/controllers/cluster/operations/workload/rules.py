@@ -5,7 +5,7 @@ deleted EtcdCluster of the same name.
 """
 
 from collections import Counter
-from datetime import datetime, timedelta
+from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.bootstrap.rules import wait_for_bootstrap
@@ -26,9 +26,8 @@ from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import is_satisfied
-from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.timestamps import timestamp, timestamp_or
-from etcd_operator.core.kube.views import KubeObject, Workload
+from etcd_operator.core.kube.views import Workload
 from etcd_operator.core.problem import sentences
 
 #: The delay before the StatefulSet is resynced, by the time for which pods have been missing.
@@ -260,9 +259,9 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
     """
     live = state.observed.stateful_set
     missing = [member.name for member in state.membership.members if member.pod is None]
-    since = _missing_since(state, live) if live is not None and missing else None
-    if live is None or since is None:
+    if live is None or not missing or state.observed.pods_missing_since is None:
         return None
+    since = max(live.created_at, state.observed.pods_missing_since)
     resynced_at = live.annotations.get(n.SYNC_REQUESTED_AT)
     last = max(since, timestamp_or(resynced_at, since))
     if state.observed.at - last < RESYNC_BACKOFF.after(last - since):
@@ -271,18 +270,6 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
     step = Annotate.of(live, reason, annotations={n.SYNC_REQUESTED_AT: timestamp(state.observed.at)})
     wait_plan = wait_for_members(state) if state.desired.bootstrapped else wait_for_bootstrap(state)
     return Plan(steps=(step,), is_reminder=True, waiting=wait_plan.waiting if wait_plan else "")
-
-
-def _missing_since(state: ClusterState, live: KubeObject) -> datetime | None:
-    """Estimate since when pods are missing: the later of the StatefulSet's creation and the start of Degraded.
-
-    Returns `None` if the status of a bootstrapped cluster does not report Degraded yet.
-    """
-    created = live.created_at
-    if not state.desired.bootstrapped:
-        return created
-    degraded = find_condition(state.observed.cluster.status.conditions, "Degraded")
-    return max(created, degraded.last_transition_time) if degraded and degraded.status == "True" else None
 
 
 def wait_for_members(state: ClusterState) -> Plan | None:

@@ -451,14 +451,7 @@ def test_hung_member_does_not_block_another_replacement() -> None:
 def test_ca_rotation_does_not_spread_change_to_second_hung_member(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(test_ca_rotation, "PLAN", make_desired(members=5))
     observed = with_phase_applied(observation(members=5), in_phase("client", Phase.TRUST))
-    existing = {
-        "type": "Progressing",
-        "status": "True",
-        "reason": "RestartingMembers",
-        "lastTransitionTime": LONG_AGO,
-    }
-    conditions = EtcdClusterStatus.model_validate({"conditions": [{"message": "", **existing}]}).conditions
-    status = observed.cluster.status.model_copy(update={"conditions": conditions})
+    status = observed.cluster.status.model_copy(update={"restart_started_at": LONG_AGO})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
     observed = sync_objects(down(simulate_restart(with_spec(observed, options=OPTIONS), "a-1"), "a-1"))
     observed = with_unhealthy_interval(with_unhealthy_member(observed, "a-2"), "a-2")

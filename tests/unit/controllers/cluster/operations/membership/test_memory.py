@@ -44,7 +44,7 @@ from support.builders import (
     without,
 )
 from support.plans import only_step, plan_for
-from support.status import available_condition, progressing_condition, status_for
+from support.status import available_condition, progressing_condition, status_for, with_reported_status
 
 MEMORY = {"medium": "Memory", "size": "512Mi"}
 GUARD_ERROR = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
@@ -268,19 +268,19 @@ def test_lost_ca_deletes_no_pods() -> None:
 
 
 def test_losing_all_pods_reports_data_loss_without_new_bootstrap() -> None:
-    state = make_state(with_new_pods(in_memory(), "a-0", "a-1", "a-2"))
+    state = make_state(with_new_pods(with_reported_status(in_memory()), "a-0", "a-1", "a-2"))
     files = config_map(state.desired)["data"].values()
     assert not any('"new"' in file for file in files)
     assert {step.kind for step in plan(state).steps if isinstance(step, Annotate)} == {"Pod"}
-    condition = available_condition(replace(state, published=True))
+    condition = available_condition(state)
     assert (condition.status, condition.reason) == ("False", "DataLost")
     assert "delete the EtcdCluster and apply it again" in condition.message
-    assert status_for(replace(state, published=True)).phase == "QuorumLost"
+    assert status_for(state).phase == "QuorumLost"
 
 
 def test_last_member_with_data_is_reported() -> None:
-    state = make_state(down(in_memory(), "a-1", "a-2"))
-    condition = available_condition(replace(state, published=True))
+    state = make_state(down(with_reported_status(in_memory()), "a-1", "a-2"))
+    condition = available_condition(state)
     assert (condition.status, condition.reason) == ("False", "QuorumLost")
     assert "The data remains only in a-0" in condition.message
 
