@@ -209,7 +209,8 @@ def test_operation_in_progress_finishes_first(name: str) -> None:
     run(world, 1)
     change(world, hibernation="Forced")
     run(world, 1)
-    assert f"hibernates after the {name}" in status(world)["message"]
+    wait = "when no member is being defragmented" if name == "defragmentation" else f"after the {name}"
+    assert f"hibernates {wait}" in status(world)["message"]
     run_to(world, "Hibernated")
     before = identity(world)
     assert not status(world).get("pendingChanges")

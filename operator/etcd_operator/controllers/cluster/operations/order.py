@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.operations.membership import changes
 from etcd_operator.controllers.cluster.operations.membership.operation import MEMBERSHIP_CHANGE
 from etcd_operator.controllers.cluster.operations.recovery import force_new_cluster
 from etcd_operator.controllers.cluster.operations.recovery.operation import RECOVERY
-from etcd_operator.controllers.cluster.operations.restore import cutover, staging
+from etcd_operator.controllers.cluster.operations.restore import bootstrap_marker, cutover, pod_cleanup, staging
 from etcd_operator.controllers.cluster.operations.restore.operation import RESTORE
 from etcd_operator.controllers.cluster.operations.rollout import restart as rollout
 from etcd_operator.controllers.cluster.operations.rollout import revert
@@ -134,13 +134,13 @@ PREFLIGHT_RULES = (
     Rule(workload.stop_copied_workloads, blocks={Trait.ANY}),
     Rule(workload.halt_when_blocked),
     Rule(retention.delete_cleanup_pods),
-    Rule(staging.clean_up_staging_pods, Trait.USES_DATA_RECORDS),
+    Rule(pod_cleanup.clean_up_staging_pods, Trait.USES_DATA_RECORDS),
     Rule(workload.wait_when_paused),
     Rule(workload.wait_for_leftovers),
     Rule(workload.halt_on_conflicting_records),
     Rule(workload.delete_superseded_objects, blocks={Trait.ANY}),
     Rule(helpers.delete_outdated_helper_pods, Trait.USES_DATA_RECORDS),
-    Rule(staging.mark_bootstrap_backup, blocks={Trait.ANY}),
+    Rule(bootstrap_marker.mark_bootstrap_backup, blocks={Trait.ANY}),
 )
 
 #: Switching to restored data and recovering the quorum both replace the etcd cluster. No later rule runs meanwhile.

@@ -20,11 +20,11 @@ from etcd_operator.controllers.cluster.operations.common.steps import CheckApply
 from etcd_operator.controllers.cluster.operations.restore.request import (
     bootstrap_history_entry,
     consent_problem,
-    describe_cutover_blocker,
     fence_problem,
     hash_restore_request,
     pending_restore_request,
 )
+from etcd_operator.controllers.cluster.operations.restore.volumes import describe_cutover_blocker
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import record_new_cluster_id
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored

@@ -16,10 +16,8 @@ from etcd_operator.controllers.cluster.operations.restore.relay import describe_
 from etcd_operator.controllers.cluster.operations.restore.request import (
     ABANDONED_MESSAGE,
     consent_problem,
-    describe_cutover_blocker,
     describe_missing_backup,
     describe_unconfirmed_fence,
-    describe_unrelated_backup,
     hash_restore_request,
     is_bootstrap_backup_skipped,
     is_refused_as_abandoned,
@@ -27,10 +25,14 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
     requested_restore,
     restore_annotation_error,
     restore_request_problem,
-    staging_volume_of,
 )
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
 from etcd_operator.controllers.cluster.operations.restore.staging import describe_staging
+from etcd_operator.controllers.cluster.operations.restore.volumes import (
+    describe_cutover_blocker,
+    describe_unrelated_backup,
+    staging_volumes,
+)
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore, Restored
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
@@ -173,7 +175,7 @@ def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestorePr
         )
     else:
         phase = "Staging"
-        volumes = [staging_volume_of(state, restore, member) for member in restore.members]
+        volumes = staging_volumes(state, restore)
         message = describe_staging(state, restore, volumes)
         pod_problems = (
             f"Member {volume.member}: {volume.problem}" for volume in volumes if volume.pod and volume.problem

@@ -11,10 +11,10 @@ from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod, find_relay_pod
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Step
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import RELAY_CONTAINER, relay_access, relay_pod
-from etcd_operator.controllers.cluster.operations.restore.request import (
+from etcd_operator.controllers.cluster.operations.restore.volumes import (
     StagingVolume,
     next_retry_time,
-    staging_volume_of,
+    staging_volumes,
 )
 from etcd_operator.controllers.cluster.resources.records import Restore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -70,7 +70,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:
         return "The relay has stopped and will be recreated."
     if _is_node_unreachable(pod, state.observed.at):
         return f"Node {pod.node} is unreachable."
-    needed = any(_needs_download(state, staging_volume_of(state, restore, member)) for member in restore.members)
+    needed = any(_needs_download(state, volume) for volume in staging_volumes(state, restore))
     return None if needed else "The relay is not needed, because no member has to download the backup now."
 
 

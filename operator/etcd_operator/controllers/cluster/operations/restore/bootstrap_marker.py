@@ -1,0 +1,26 @@
+"""Records that `spec.bootstrap.from` was used, so that a recreated EtcdCluster does not use it again."""
+
+from etcd_operator.controllers.cluster.operations.common.steps import CreateMarker, Plan
+from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry, hash_restore_request
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.core.apiserver.served_data import bootstrap_marker, is_other_data_accepted
+
+
+def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
+    """Create the bootstrap marker (see `core.apiserver.served_data`) before the cluster starts.
+
+    Without earlier API servers, a restored backup needs none: it gives the data a new etcd cluster ID, and later
+    records have only that one. Retained volumes keep the ID, so a backup that they took precedence over needs one.
+    """
+    observed, desired = state.observed, state.desired
+    source, uses = desired.spec.bootstrap.from_, observed.api_server_uses
+    if source is None or uses.bootstraps is None or hash_restore_request(source) in uses.bootstraps:
+        return None
+    is_skipped = desired.bootstrapped and bootstrap_history_entry(source) not in desired.restore_history
+    is_switching = desired.awaits_backup and desired.restore is not None and desired.restore.phase == "Stopping"
+    # After consent, the records are not read.
+    may_have_api_servers = bool(uses.items) or is_other_data_accepted(observed.cluster)
+    if not (is_skipped or (is_switching and may_have_api_servers)):
+        return None
+    marker = bootstrap_marker(observed.cluster, hash_restore_request(source), uses.marker_namespace)
+    return Plan.of(CreateMarker(manifest=marker, reason="Recording spec.bootstrap.from, so that it is used only once."))
