@@ -85,7 +85,7 @@ def test_cluster_with_all_members_hung_is_not_available(shared: Etcd, local: Loc
         what="the member is reported as unreachable",
         timeout=HANG_TIMEOUT_SECONDS,
     )
-    assert condition_of(observed, "Available")["reason"] in ("MembersUnreachable", "QuorumUnknown", "QuorumLost")
+    assert condition_of(observed, "Available")["reason"] in ("QuorumUnknown", "QuorumLost")
     shared.wait_status(
         lambda current: current["readyMembers"] == 0,
         what="no member is reported as ready",

@@ -109,7 +109,7 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "unreachable-without-operator": (UNREACHABLE, LOST_WITHOUT_OPERATOR),
     "only-proxies-without-operator": (PODS_DELETED | PROXY, LOST_WITHOUT_OPERATOR),
     "scrapes-blocked": (AVAILABLE | UNREACHABLE, ["EtcdMetricsMissing"]),
-    "unknown": (OPERATOR | available("Unknown", Reason.MEMBERS_UNREACHABLE), ["EtcdDegraded"]),
+    "unknown": (OPERATOR | available("Unknown", Reason.QUORUM_UNKNOWN), ["EtcdDegraded"]),
     "change-blocked": (HEALTHY | gauge(gauges.PHASE, "Blocked"), ["EtcdDegraded"]),
     "start-blocked": (
         OPERATOR | available("False", Reason.RECORD_UNREADABLE) | gauge(gauges.PHASE, "Blocked"),

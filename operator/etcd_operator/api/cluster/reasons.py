@@ -15,8 +15,6 @@ class Reason(StrEnum):
     # Operations in progress.
     BOOTSTRAPPING = "Bootstrapping"
     STARTING = "Starting"
-    CREATING_CLIENT_ACCESS = "CreatingClientAccess"
-    WAITING_FOR_ENDPOINTS = "WaitingForEndpoints"
     RECONCILING = "Reconciling"
     CHANGING_MEMBERS = "ChangingMembers"
     RESTARTING_MEMBERS = "RestartingMembers"
@@ -46,7 +44,6 @@ class Reason(StrEnum):
     # Clients cannot write, or it is unknown whether they can.
     QUORUM_LOST = "QuorumLost"
     QUORUM_UNKNOWN = "QuorumUnknown"
-    MEMBERS_UNREACHABLE = "MembersUnreachable"
     DATA_LOST = "DataLost"
     CORRUPTION_ALARM = "CorruptionAlarm"
     NO_SPACE_ALARM = "NoSpaceAlarm"
@@ -86,7 +83,6 @@ class Reason(StrEnum):
     CA_SECRET_LOST = "CASecretLost"
     INVALID_CA = "InvalidCA"
     CA_ROTATION_STALLED = "CARotationStalled"
-    CERTIFICATE_ISSUANCE_FAILED = "CertificateIssuanceFailed"
     CERTIFICATE_NOT_ISSUED = "CertificateNotIssued"
     CERTIFICATE_EXPIRING = "CertificateExpiring"
 
@@ -116,10 +112,7 @@ class Reason(StrEnum):
     POD_START_FAILED = "PodStartFailed"
     UNSCHEDULABLE = "Unschedulable"
     VOLUME_UNAVAILABLE = "VolumeUnavailable"
-    FOREIGN_VOLUME = "ForeignVolume"
     IMAGE_UNAVAILABLE = "ImageUnavailable"
-    INIT_CONTAINER_FAILED = "InitContainerFailed"
-    CONTAINER_CREATION_FAILED = "ContainerCreationFailed"
 
     # A member's etcd process exited.
     OUT_OF_MEMORY = "OutOfMemory"
@@ -127,13 +120,11 @@ class Reason(StrEnum):
     DATA_CORRUPT = "DataCorrupt"
     DISK_FULL = "DiskFull"
     VOLUME_FAILED = "VolumeFailed"
-    CONFIG_FILE_MISSING = "ConfigFileMissing"
     INVALID_OPTION = "InvalidOption"
     INVALID_CERTIFICATE = "InvalidCertificate"
     ADDRESS_IN_USE = "AddressInUse"
     INCOMPATIBLE_VERSION = "IncompatibleVersion"
-    MEMBER_REMOVED = "MemberRemoved"
-    MEMBER_LIST_MISMATCH = "MemberListMismatch"
+    CONFIGURATION_OUTDATED = "ConfigurationOutdated"
     ETCD_EXITED = "EtcdExited"
 
     # A member runs but does not serve this cluster.
@@ -145,4 +136,4 @@ class Reason(StrEnum):
 #: The reasons with which the Available condition reports an outage that `spec.hibernation` causes.
 HIBERNATION_REASONS = frozenset({Reason.HIBERNATING, Reason.HIBERNATED, Reason.RESUMING})
 #: The reasons of an outage that is no fault.
-EXPECTED_OUTAGE_REASONS = HIBERNATION_REASONS | {Reason.BOOTSTRAPPING, Reason.CREATING_CLIENT_ACCESS, Reason.STARTING}
+EXPECTED_OUTAGE_REASONS = HIBERNATION_REASONS | {Reason.BOOTSTRAPPING, Reason.STARTING}

@@ -352,7 +352,7 @@ def test_restore_and_rollback_announce_the_second_outage_of_a_single_member(worl
     world.request_restore("one", rollback=True)
     run_until(world, lambda: world.restore.get("phase") == "RolledBack")
     assert "A short outage follows" in world.restore["message"]
-    assert not [event for event in world.operator.events if "ForeignVolume" in event]
+    assert not [event for event in world.operator.events if "ForeignData" in event]
 
 
 def test_removed_client_is_listed_until_its_user_is_deleted(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -75,7 +75,7 @@ def test_unresponsive_cluster_is_detected_without_a_watch_event(world: World) ->
     world.reconcile()
     assert (condition(world, "Available")["status"], condition(world, "Available")["reason"]) == (
         "Unknown",
-        "MembersUnreachable",
+        "QuorumUnknown",
     )
 
 

@@ -51,7 +51,7 @@ def run_until_restart_is_next(world: World) -> None:
 def test_routine_steps_of_a_new_cluster_have_no_events(world: World) -> None:
     world.settle()
     reasons = [event.partition(":")[0].removeprefix("Normal ") for event in world.operator.events]
-    assert reasons == ["Bootstrapping", "Bootstrapped", "CreatingClientAccess", "Available"]
+    assert reasons == ["Bootstrapping", "Bootstrapped", "Starting", "Available"]
 
 
 def test_restarted_operator_observes_a_healthy_cluster_without_requests(world: World) -> None:

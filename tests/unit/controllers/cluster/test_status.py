@@ -104,7 +104,7 @@ def test_not_available_without_client_service() -> None:
     observed = without(observation(), "services", "a")
     assert (available_condition(make_state(observed)).status, available_condition(make_state(observed)).reason) == (
         "False",
-        "CreatingClientAccess",
+        "Starting",
     )
     missing = available_condition(make_state(replace(observed, cluster=etcd_cluster(status=_with_proof(PUBLISHED)))))
     assert missing.reason == "ClientAccessMissing"
@@ -124,7 +124,7 @@ def test_quorum_loss_lists_down_members_and_causes() -> None:
 
 def test_availability_is_unknown_when_no_member_responds() -> None:
     condition = available_condition(make_state(all_unresponsive()))
-    assert (condition.status, condition.reason) == ("Unknown", "MembersUnreachable")
+    assert (condition.status, condition.reason) == ("Unknown", "QuorumUnknown")
     assert "Member a-2 failed its health check: the request timed out" in condition.message
 
 
@@ -236,9 +236,9 @@ def test_shared_node_is_reported_without_degrading() -> None:
     [
         (observation(), "Ready", "Reconciled"),
         (uninitialized(), "Creating", "Bootstrapping"),
-        (without(observation(), "secrets", "a-client"), "Creating", "CreatingClientAccess"),
+        (without(observation(), "secrets", "a-client"), "Creating", "Starting"),
         (without(with_status_written(observation()), "services", "a"), "Unavailable", "ClientAccessMissing"),
-        (with_pod(observation(), "a-1", ready=False), "Updating", "WaitingForEndpoints"),
+        (with_pod(observation(), "a-1", ready=False), "Updating", "Reconciling"),
         (with_spec(observation(), version="3.7.2"), "Updating", "RestartingMembers"),
         (with_spec(observation(), members=1), "Scaling", "ChangingMembers"),
         (with_spec(observation(), paused=True), "Paused", "Paused"),
@@ -246,7 +246,7 @@ def test_shared_node_is_reported_without_degrading() -> None:
         (uninitialized(options={"extra": {"no-such": 1}}), "Blocked", "InvalidSpec"),
         (down(observation(), "a-1"), "Degraded", "MembersUnhealthy"),
         (down(observation(), "a-0", "a-2"), "QuorumLost", "QuorumLost"),
-        (all_unresponsive(), "Unknown", "MembersUnreachable"),
+        (all_unresponsive(), "Unknown", "QuorumUnknown"),
     ],
 )
 def test_phase_and_ready(observed: Observation, phase: str, reason: str) -> None:
@@ -274,7 +274,7 @@ def test_ready_waits_for_the_proxy_rollout(lag: dict[str, int]) -> None:
         deployment["status"] = {"observedGeneration": 2, "replicas": 2, "updatedReplicas": 2, "readyReplicas": 2, **lag}
 
     observed = edited(proxied(), "deployments", "a-proxy", set_status)
-    assert ready_condition(make_state(observed)).reason == ("WaitingForEndpoints" if lag else "Reconciled")
+    assert ready_condition(make_state(observed)).reason == ("Reconciling" if lag else "Reconciled")
 
 
 # --- the whole status -------------------------------------------------------------------------------------------------

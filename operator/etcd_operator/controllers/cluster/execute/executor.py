@@ -129,7 +129,7 @@ class ClusterExecutor(Executor):
                 return Problem(reason=Reason.NAME_CONFLICT, message=str(error))
             case PKIError():
                 message = f"Cannot issue a certificate: {str(error).rstrip('.')}."
-                return Problem(reason=Reason.CERTIFICATE_ISSUANCE_FAILED, message=message)
+                return Problem(reason=Reason.CERTIFICATE_NOT_ISSUED, message=message)
             case _:
                 reason = Reason.FORBIDDEN if isinstance(error, Forbidden) else Reason.API_REQUEST_FAILED
                 return replace(super().describe(action, error), reason=reason)

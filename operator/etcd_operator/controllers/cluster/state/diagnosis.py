@@ -109,7 +109,7 @@ def _diagnose_init_containers(name: str, pod: Pod) -> Problem | None:
         terminated = status.last_exit
         if not status.running and terminated and terminated.exit_code:
             return member_problem(
-                Reason.INIT_CONTAINER_FAILED,
+                Reason.POD_START_FAILED,
                 f"Init container {container} of pod {name} failed: {container_failure(terminated).message}",
             )
     return None
@@ -133,9 +133,7 @@ def _diagnose_container_creation(name: str, pod: Pod, container: str = "etcd") -
     waiting = pod.container(container).waiting
     if waiting is None or waiting.reason not in CREATE_REASONS:
         return None
-    return member_problem(
-        Reason.CONTAINER_CREATION_FAILED, f"Pod {name} cannot start: {waiting.message or waiting.reason}"
-    )
+    return member_problem(Reason.POD_START_FAILED, f"Pod {name} cannot start: {waiting.message or waiting.reason}")
 
 
 def _diagnose_crash(name: str, pod: Pod) -> Problem | None:
@@ -180,7 +178,7 @@ def _has_recovered_from_exit(pod: Pod) -> bool:
 
 _CRASH_REASONS = {
     FailureKind.BOOTSTRAP_GUARD: Reason.DATA_MISSING,
-    FailureKind.CONFIG_MISSING: Reason.CONFIG_FILE_MISSING,
+    FailureKind.CONFIG_MISSING: Reason.CONFIGURATION_OUTDATED,
     FailureKind.BAD_OPTION: Reason.INVALID_OPTION,
     FailureKind.CORRUPT: Reason.DATA_CORRUPT,
     FailureKind.ALREADY_BOOTSTRAPPED: Reason.DATA_MISSING,
@@ -189,8 +187,8 @@ _CRASH_REASONS = {
     FailureKind.TLS: Reason.INVALID_CERTIFICATE,
     FailureKind.ADDRESS_IN_USE: Reason.ADDRESS_IN_USE,
     FailureKind.WRONG_VERSION: Reason.INCOMPATIBLE_VERSION,
-    FailureKind.REMOVED: Reason.MEMBER_REMOVED,
-    FailureKind.MEMBER_LIST: Reason.MEMBER_LIST_MISMATCH,
+    FailureKind.REMOVED: Reason.CONFIGURATION_OUTDATED,
+    FailureKind.MEMBER_LIST: Reason.CONFIGURATION_OUTDATED,
 }
 
 

@@ -371,7 +371,7 @@ def _diagnose_foreign_volume(observed: Observation, desired: DesiredCluster, nam
     if record.cluster_id in replaced_ids(observed):
         return None  # A restore, a rollback or a quorum recovery updates the claims last.
     return Problem(
-        reason=Reason.FOREIGN_VOLUME,
+        reason=Reason.FOREIGN_DATA,
         message=f"PersistentVolumeClaim {observed.names.claim(name)} holds the data of another etcd cluster "
         f"({record.cluster_id}). Replace it with the volume of member {name}.",
     )
@@ -414,7 +414,7 @@ def _diagnose_health(
         message = f"Member {name} serves the data of another etcd cluster ({hex_id(report.cluster_id)})."
         return problem or member_problem(Reason.FOREIGN_DATA, message)
     if report and list_entry and report.member_id != list_entry.id:
-        return member_problem(Reason.MEMBER_REMOVED, f"Pod {name} still runs a member that was removed.")
+        return member_problem(Reason.CONFIGURATION_OUTDATED, f"Pod {name} still runs a member that was removed.")
     if report and Alarm(member_id=report.member_id, kind=AlarmKind.CORRUPT) in report.alarms:
         return member_problem(Reason.CORRUPTION_ALARM, f"The data of member {name} differs from that of the others.")
     if answer.linearizable:

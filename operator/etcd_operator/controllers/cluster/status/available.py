@@ -36,7 +36,6 @@ _FENCED_MESSAGE = (
 #: Reasons of the Available condition that mean that clients have never had access.
 _REASONS_BEFORE_CLIENTS = {
     Reason.BOOTSTRAPPING,
-    Reason.CREATING_CLIENT_ACCESS,
     Reason.STARTING,
     Reason.INVALID_SPEC,
     Reason.COPIED_DATA,
@@ -64,9 +63,7 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
     if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
         return _closed_to_clients(state)
     if members.quorum is Quorum.HEALTHY and (missing := _describe_missing_access(state)):
-        return _unavailable(
-            Reason.CLIENT_ACCESS_MISSING if has_had_clients(state) else Reason.CREATING_CLIENT_ACCESS, missing
-        )
+        return _unavailable(Reason.CLIENT_ACCESS_MISSING if has_had_clients(state) else Reason.STARTING, missing)
     if is_in_cutover(state):
         reason = Reason.RESTORING if has_had_clients(state) else Reason.STARTING
         return _unavailable(reason, cutover_delay_message(state) or CUTOVER_MESSAGE)
@@ -80,9 +77,8 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
         case Quorum.UNKNOWN if all(member.is_in_maintenance for member in members.members):
             return _unavailable(members.members[0].unhealthy_reason, members.unhealthy_message)
         case Quorum.UNKNOWN:
-            reason = Reason.QUORUM_UNKNOWN if members.responding_count else Reason.MEMBERS_UNREACHABLE
             message = f"The operator cannot determine whether clients can write. {members.unhealthy_message}"
-            return ConditionState("Available", "Unknown", reason, message)
+            return ConditionState("Available", "Unknown", Reason.QUORUM_UNKNOWN, message)
 
 
 def _unavailable(reason: str, *messages: str | None) -> ConditionState:
@@ -92,7 +88,7 @@ def _unavailable(reason: str, *messages: str | None) -> ConditionState:
 def _closed_to_clients(state: ClusterState) -> ConditionState:
     restored = state.desired.restored
     if not has_had_clients(state):
-        reason = Reason.CREATING_CLIENT_ACCESS
+        reason = Reason.STARTING
     elif restored is not None and restored.phase == "Starting":
         reason = Reason.RESTORING
     else:

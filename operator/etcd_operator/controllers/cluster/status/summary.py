@@ -15,7 +15,6 @@ from etcd_operator.core.problem import sentences
 _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.BOOTSTRAPPING: "Creating",
     Reason.STARTING: "Creating",
-    Reason.CREATING_CLIENT_ACCESS: "Creating",
     Reason.RESTORING: "Restoring",
     Reason.HIBERNATING: "Hibernating",
     Reason.HIBERNATED: "Hibernated",
@@ -24,7 +23,6 @@ _OUTAGE_PHASES: dict[str, ClusterPhase] = {
     Reason.QUORUM_LOST: "QuorumLost",
     Reason.DATA_LOST: "QuorumLost",
     Reason.QUORUM_UNKNOWN: "Unknown",
-    Reason.MEMBERS_UNREACHABLE: "Unknown",
     Reason.CORRUPTION_ALARM: "Unavailable",
     Reason.NO_SPACE_ALARM: "Unavailable",
     Reason.CLIENT_ACCESS_MISSING: "Unavailable",
@@ -111,7 +109,7 @@ def _summarize_available(
     if progressing.status == "True" and not (was_ready and progressing.reason == Reason.RECONCILING):
         return phase, progressing
     if message := _describe_unready_endpoints(state):
-        return phase, ConditionState("Ready", "False", Reason.WAITING_FOR_ENDPOINTS, message)
+        return phase, ConditionState("Ready", "False", Reason.RECONCILING, message)
     return "Ready", ConditionState("Ready", "True", Reason.RECONCILED, "The cluster is healthy and matches its spec.")
 
 

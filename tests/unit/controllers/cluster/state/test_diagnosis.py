@@ -22,7 +22,7 @@ def log(error: str, message: str = "discovery failed") -> str:
         ({"waiting": {"reason": "ErrImagePull"}}, "ImageUnavailable", "ErrImagePull"),
         (
             {"waiting": {"reason": "CreateContainerConfigError", "message": "no key"}},
-            "ContainerCreationFailed",
+            "PodStartFailed",
             "no key",
         ),
         (terminated(log("cannot fetch cluster info from peer urls: x")), "DataMissing", "directory is empty"),

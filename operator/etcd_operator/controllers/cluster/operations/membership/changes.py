@@ -42,10 +42,8 @@ from etcd_operator.core.problem import sentences
 STALE_CONFIG_REASONS = {
     Reason.DATA_MISSING,
     Reason.DATA_CORRUPT,
-    Reason.MEMBER_LIST_MISMATCH,
-    Reason.MEMBER_REMOVED,
+    Reason.CONFIGURATION_OUTDATED,
     Reason.INVALID_OPTION,
-    Reason.CONFIG_FILE_MISSING,
 }
 #: How long such a pod may fail before it is recreated.
 STALE_CONFIG_TIMEOUT = timedelta(seconds=10)
