@@ -1,17 +1,16 @@
 """A hibernated cluster has no pods, and resumes with the same identity and data."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.state.desired.cluster import RESUME_GRACE_PERIOD
-from etcd_operator.core.kube.names import DEFRAGMENT, ROTATE_PEER, Manifest
 from etcd_operator.core.pki.inspection import inspect
 from model.scenarios.builders import MEMORY, condition, inject_fault_at, run, spec, steady_cluster
+from model.scenarios.operations import OPERATIONS, change, run_to, status
 from model.simulator.operator import KEY, Fault, fault_positions
 from model.simulator.world import CLAIM, World
 from support.fakes.upgrades import change_member_pod
@@ -23,30 +22,6 @@ def world() -> Iterator[World]:
     created = steady_cluster()
     yield created
     created.close()
-
-
-def status(world: World) -> Manifest:
-    return dict((world.cluster or {}).get("status") or {})
-
-
-def change(world: World, **fields: object) -> None:
-    """Replace top-level fields of the spec."""
-    current = world.spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-    world.apply(EtcdClusterSpec.model_validate(current | fields))
-
-
-def run_to(world: World, phase: str, fault: Fault | None = None) -> list[str]:
-    """Reconcile until the cluster has this phase and is idle. Return the phases on the way, without repetitions."""
-    phases: list[str] = []
-    for _ in range(300):
-        writes = world.reconcile({1: fault} if fault else None)
-        current = status(world).get("phase")
-        if current and current not in phases[-1:]:
-            phases.append(current)
-        if current == phase and not writes:
-            return phases
-        world.tick()
-    raise AssertionError(f"the phase {phase} was not reached: {status(world)}")
 
 
 def hibernate(world: World, mode: str = "Enabled") -> list[str]:
@@ -179,26 +154,6 @@ def test_running_backup_finishes_first(world: World) -> None:
     assert world.write()
     world.set_backup_status("b", phase="Completed")
     run_to(world, "Hibernated")
-
-
-def restore(world: World) -> None:
-    world.back_up("old")
-    world.request_restore("r", "old")
-
-
-def rotate_ca(world: World) -> None:
-    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {ROTATE_PEER: "now"}}})
-
-
-OPERATIONS: dict[str, Callable[[World], None]] = {
-    "membership change": lambda world: change(world, members=5),
-    "rolling restart": lambda world: change(world, options={"snapshotCount": 5}),
-    "volume expansion": lambda world: change(world, storage={"size": "9Gi"}),
-    "downgrade": lambda world: change(world, version="3.6.16", allowDowngradeTo="3.6"),
-    "restore": restore,
-    "CA rotation": rotate_ca,
-    "defragmentation": lambda world: world.edit("EtcdCluster", "a", {"metadata": {"annotations": {DEFRAGMENT: "1"}}}),
-}
 
 
 @pytest.mark.sampled(every=2)
