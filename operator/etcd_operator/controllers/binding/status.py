@@ -30,7 +30,15 @@ from etcd_operator.controllers.binding.state.client_config import (
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
-from etcd_operator.core.kube.conditions import ConditionState, Status, as_json, conditions, without_assignment
+from etcd_operator.core.kube.conditions import (
+    ConditionState,
+    Event,
+    Status,
+    as_json,
+    conditions,
+    transition_events,
+    without_assignment,
+)
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import certificate_digest
 from etcd_operator.core.problem import Problem, list_names, sentences
@@ -237,6 +245,20 @@ def _condition_states(report: _Report) -> Iterator[ConditionState]:
         yield ConditionState("Degraded", "True", report.reason, report.message)
     else:
         yield ConditionState("Degraded", "False", Reason.AS_EXPECTED, "No problem needs attention.")
+
+
+def status_events(observed: Observation, status: ApiServerBindingStatus) -> list[Event]:
+    """Return the events for new stray writes, for a new state of the binding, and for a retired stacked etcd."""
+    previous, incident = observed.binding.status, status.stray_writes
+    events = []
+    if incident and incident != previous.stray_writes:
+        message = stray_writes.describe_incident(observed, incident)
+        events.append(Event(type="Warning", reason=Reason.STRAY_WRITES, message=message))
+    events += transition_events(previous.conditions, status.conditions, "Bound", warning=status.phase == "Degraded")
+    if status.stacked_etcd != previous.stacked_etcd:
+        message = "No node runs a stacked etcd any more. The data directories are kept."
+        events.append(Event(type="Normal", reason="StackedEtcdRetired", message=message))
+    return events
 
 
 def has_changed(new: ApiServerBindingStatus, observed: Observation) -> bool:

@@ -11,8 +11,9 @@ import yaml
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan import kubeadm, rules
-from etcd_operator.controllers.binding.plan.kubeadm import DeleteAgent, DeleteAgentSecret, NodeStep, StartAgent, Wait
+from etcd_operator.controllers.binding.plan.kubeadm import NodeStep, Wait
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
+from etcd_operator.controllers.binding.plan.steps import DeleteAgent, DeleteAgentSecret, StartAgent
 from etcd_operator.controllers.binding.resources import agent_name, agent_pod, agent_secret
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.observation import (

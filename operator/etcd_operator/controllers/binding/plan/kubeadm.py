@@ -8,12 +8,13 @@ nothing.
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan.kubeadm_config import original_flags
 from etcd_operator.controllers.binding.plan.messages import MIGRATION_HINT, waiting_reason
+from etcd_operator.controllers.binding.plan.steps import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent
 from etcd_operator.controllers.binding.resources import (
     AGENT_IMAGE_ANNOTATION,
     CONTAINER,
@@ -59,31 +60,6 @@ _NOT_READY_POLL_SECONDS = 5.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class StartAgent:
-    """Start an agent pod that edits the node's kube-apiserver manifest."""
-
-    node: str
-    task: Task
-    files: Mapping[str, bytes] = field(repr=False)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class DeleteAgent:
-    """Delete an agent pod so that another can start. `drifted` means that an external edit undid its change."""
-
-    node: str
-    pod: Pod
-    drifted: bool = False
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class DeleteAgentSecret:
-    """Delete the Secret of a finished agent."""
-
-    name: str
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class Wait:
     """Wait for what `message` describes, and reconcile again after `seconds`."""
 
@@ -91,7 +67,6 @@ class Wait:
     seconds: float = 1.0
 
 
-AgentStep = StartAgent | DeleteAgent | DeleteAgentSecret
 NodeStep = AgentStep | Wait | Problem
 
 
@@ -104,6 +79,13 @@ def plan_node_step(observed: Observation, desired: EtcdClientConfig) -> NodeStep
 def certificate_files(observed: Observation, desired: EtcdClientConfig) -> dict[str, bytes]:
     """Return the files that an agent writes, by name. There are none without TLS."""
     return {name: observed.client_secret_data[name] for name in TLS_FILES_BY_FLAG.values()} if desired.ca_digest else {}
+
+
+def is_reservation_published(observed: Observation, desired: EtcdClientConfig) -> bool:
+    """Return whether the status names the target cluster and the arguments, which must precede any change of a node."""
+    published = observed.binding.status
+    is_uid_published = observed.control_plane is not None and published.cluster_uid == observed.control_plane.uid
+    return is_uid_published and published.arguments == desired.arguments
 
 
 def is_retirement_due(observed: Observation) -> bool:

@@ -19,9 +19,15 @@ from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, UNREADABLE_MIGRATI
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan import kubeadm, rules
 from etcd_operator.controllers.binding.plan.control_plane import api_server_containers, check_cluster_uid
-from etcd_operator.controllers.binding.plan.kubeadm import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent
-from etcd_operator.controllers.binding.plan.kubeadm_config import overriding_flags
+from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, overriding_flags
 from etcd_operator.controllers.binding.plan.messages import cluster_name, waiting_reason
+from etcd_operator.controllers.binding.plan.steps import (
+    AgentStep,
+    DeleteAgent,
+    DeleteAgentSecret,
+    StartAgent,
+    patch_kubeadm_config,
+)
 from etcd_operator.controllers.binding.resources import AGENT_FENCE_ANNOTATION, agent_name
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation
@@ -31,9 +37,11 @@ from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, Cutover, Task
 from etcd_operator.core.helper.settings import helper_problems
 from etcd_operator.core.helper.status import has_finished
+from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import BINDING_FINALIZER
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Plan, Step
 
 #: Delay before a failed agent is replaced once the EtcdCluster accepts writes. The node's API server serves stale data
 #: meanwhile.
@@ -44,7 +52,7 @@ _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class MigrationPlan:
+class MigrationPlan(Plan):
     """What to do for the migration's instructions, and what to report.
 
     Attributes:
@@ -52,15 +60,11 @@ class MigrationPlan:
         waiting_for: Makes ReadyForCutover Unknown if there is no problem.
         is_unresponsive: An agent, the API server or the source etcd should have responded, and did not.
         nodes: The state of each node by name.
-        has_switched: At least one API server uses the EtcdCluster, which proves that the EtcdCluster has opened.
     """
 
-    steps: tuple[AgentStep, ...] = ()
-    problem: Problem | None = None
     waiting_for: Problem | None = None
     is_unresponsive: bool = False
     nodes: Mapping[str, MigrationNodeState] = field(default_factory=dict)
-    has_switched: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,20 +244,29 @@ def _plan_standby(
     plans: dict[str, _NodePlan] = {}
     for node in observed.nodes:
         task = kubeadm.build_task(observed, node, desired).model_copy(update={"cutover": cutover})
-        start = StartAgent(node=node.name, task=task, files=files)
+        message = f"Started an agent on node {node.name} that waits for the cutover."
+        event = Event(type="Normal", reason="ConfiguringNode", message=message)
+        start = StartAgent(node=node.name, task=task, files=files, event=event)
         if has_switched:
             plans[node.name] = _plan_node_after_opening(observed, node, start)
         else:
             plans[node.name] = _plan_node_before_opening(observed, node, start, is_overdue=is_overdue)
     problem = next((plan.problem for plan in plans.values() if plan.problem), None)
-    steps = tuple(plan.step for plan in plans.values() if plan.step)
+    steps: tuple[Step, ...] = tuple(plan.step for plan in plans.values() if plan.step)
+    if not kubeadm.is_reservation_published(observed, desired):
+        steps = tuple(step for step in steps if not isinstance(step, StartAgent))
+    if has_switched:
+        # Do not wait for the other nodes, which may be down. Until this write, kubeadm join would add a member to the
+        # source.
+        steps += patch_kubeadm_config(
+            observed, kubeadm_config_patch(observed.kubeadm_config, desired, observed.identity)
+        )
     return MigrationPlan(
         steps=steps if has_switched or problem is None else (),
         problem=problem,
         waiting_for=next((plan.waiting_for for plan in plans.values() if plan.waiting_for), None),
         is_unresponsive=any(plan.is_unresponsive for plan in plans.values()),
         nodes={name: plan.state for name, plan in plans.items()},
-        has_switched=has_switched,
     )
 
 

@@ -12,6 +12,7 @@ from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Apply, Create, Step
 
 
 def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
@@ -63,6 +64,17 @@ def record_to_write(observed: Observation, *, is_switching: bool = False) -> Ser
         former_cluster_ids=former_cluster_ids(cluster.status.restore_history or ()),
     )
     return None if current == observed.data_record else current
+
+
+def write_record(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
+    """Write the record, if any. The tenant marker comes first, because the binding reads only the record."""
+    return (*mark_tenant(observed, record), Apply(manifest=record.to_config_map())) if record else ()
+
+
+def mark_tenant(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
+    """Create the record's tenant marker if it needs one and has none."""
+    marker = record.to_tenant_marker(observed.operator_namespace) if record else None
+    return (Create(manifest=marker, may_exist=True),) if marker else ()
 
 
 def restart_patch(observed: Observation) -> Manifest | None:

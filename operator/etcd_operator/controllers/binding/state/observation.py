@@ -9,6 +9,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
+from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
@@ -155,6 +156,21 @@ class TemplateRevision:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class RecentDrift:
+    """What this operator process remembers about external edits of the API server's arguments.
+
+    Attributes:
+        contenders: Who made the last edit, by node, where the limit of corrections is reached. "" is the workload.
+        applied_digest: The last configuration applied to the workload. Replacing a workload drops its annotations.
+        was_bound: Whether the API server used the desired data until a moment ago. Its data is then still there.
+    """
+
+    contenders: Mapping[str, str] = field(default_factory=dict)
+    applied_digest: str = ""
+    was_bound: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """The Kubernetes objects that one reconcile read. Fields that were not read are None or empty."""
 
@@ -190,6 +206,12 @@ class Observation:
     unreachable: Problem | None = None
     #: Empty if the image is unknown or not needed.
     agent_image: str = ""
+    operator_namespace: str = ""
+    drift: RecentDrift = field(default_factory=RecentDrift)
+    #: The error of each etcd endpoint, or "" if it responds. Read only when a plan asks for it.
+    probe_errors: Mapping[str, str] | None = None
+    #: The comparison of the current and the desired etcd. Read only when a plan asks for it.
+    comparison: Comparison | None = None
 
     @property
     def control_plane_time(self) -> datetime:
