@@ -1,7 +1,6 @@
 """The observed state of an EtcdRestore, which is the only input to its rules and status.
 
-The request is the annotation with which an EtcdRestore asks the EtcdCluster to restore or roll back. The cutover is the
-moment when the members switch to the restored data. The safety snapshot is a backup of the data before the restore.
+The request is the annotation with which an EtcdRestore asks the EtcdCluster to restore or roll back.
 """
 
 import hashlib

@@ -2,8 +2,6 @@
 
 The CRD cannot fully validate `spec.podTemplate` and `spec.resources`. If an error appeared only after a member's
 configuration file changed, the StatefulSet could not be written and no member could be healed.
-
-A revision is a hash that identifies a pod template and etcd settings (see `state.desired.revision`).
 """
 
 from collections.abc import Mapping

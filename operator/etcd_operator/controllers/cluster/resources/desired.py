@@ -1,12 +1,4 @@
-"""The desired state of a cluster, which is the input of the resource builders.
-
-The applied spec is the spec that the members run. A rendering is the pod template and the etcd settings that the
-operator generated from a spec, and a revision is a hash of a rendering (see `state.desired.revision`).
-
-A restore first stages its data, which means that it writes the data to a new directory on each volume. At the cutover,
-the members stop and start again on that directory. The bootstrap guard is a configuration that makes etcd exit if its
-data directory is empty (see `resources.config_map`).
-"""
+"""The desired state of a cluster, which is the input of the resource builders."""
 
 import hashlib
 import json

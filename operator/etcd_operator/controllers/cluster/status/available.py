@@ -1,7 +1,4 @@
-"""Computes the Available condition, which reports whether clients can write.
-
-A cutover is the part of a restore in which all members stop and then start with the restored data.
-"""
+"""Computes the Available condition, which reports whether clients can write."""
 
 from datetime import timedelta
 

@@ -1,8 +1,6 @@
 """Computes the UpToDate condition and `status.operatorRollout`.
 
-An operator rollout is the restart of a cluster's pods after an operator upgrade has changed the generated pods. Only a
-limited number of clusters restart at once, and `Turn` says whether this cluster may start (see `state.fleet`). The
-rollout starts when the status has `operatorRollout.startedAt`.
+`Turn` says whether this cluster may start (see `state.fleet`). The rollout starts when the status has `startedAt`.
 """
 
 from datetime import timedelta

@@ -34,10 +34,10 @@ def wait_for_valid_spec(state: ClusterState) -> Plan | None:
 def record_bootstrap(state: ClusterState) -> Plan | None:
     """Record the cluster ID once a quorum confirmed the member list and every member published its client URLs.
 
-    Recording the ID enables the bootstrap guard, which makes etcd refuse to start on an empty data directory. A member
-    without client URLs may never have started, and the guard would then block it permanently. If its directory were
-    emptied, it could also bootstrap again under its old identity. A name in the member list does not prove a start,
-    because initial members have names from the first log entry (observed on 3.7; isMemberBootstrapped checks URLs).
+    Recording the ID enables the bootstrap guard. A member without client URLs may never have started, and the guard
+    would then block it permanently. If its directory were emptied, it could also bootstrap again under its old
+    identity. A name in the member list does not prove a start, because initial members have names from the first log
+    entry (observed on 3.7; isMemberBootstrapped checks URLs).
     """
     desired, members = state.desired, state.membership
     if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:

@@ -5,8 +5,7 @@ The quota applies to the file size. Deletion and compaction do not shrink the fi
 """
 
 from etcd_operator.controllers.cluster.operations.common.steps import CommitDatabase, DisarmAlarm, Plan
-from etcd_operator.controllers.cluster.operations.defragmentation.blockers import describe_blocker
-from etcd_operator.controllers.cluster.operations.defragmentation.runs import defragmentation_status
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import defragmentation_status, describe_blocker
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import (
     NEAR_QUOTA_FRACTION,
     has_nospace_alarm,

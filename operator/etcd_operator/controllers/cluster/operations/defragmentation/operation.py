@@ -9,13 +9,13 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.operation import Operation, Progress, Report, ReportKind
 from etcd_operator.controllers.cluster.operations.defragmentation import triggers
-from etcd_operator.controllers.cluster.operations.defragmentation.blockers import has_unwatched_blocker
 from etcd_operator.controllers.cluster.operations.defragmentation.nospace import (
     describe_nospace_alarm,
     quota_usage_warning,
 )
 from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
     defragmentation_status,
+    has_unwatched_blocker,
     running_defragmentation,
 )
 from etcd_operator.controllers.cluster.operations.gates import OperationName

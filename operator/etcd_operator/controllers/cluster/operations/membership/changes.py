@@ -3,9 +3,6 @@
 Every change starts from etcd's member list, as confirmed by a quorum in the same reconcile. The Kubernetes objects
 follow that list. Voters are removed and learners are promoted one at a time, and only if a healthy quorum remains.
 A new member joins as a learner, with a new member ID and a new data directory.
-
-The bootstrap guard, which several rules check, is a form of the configuration file with which etcd exits instead of
-starting on an empty data directory. A member gets the guard after it has joined. See `resources.config_map`.
 """
 
 from collections.abc import Iterable, Sequence

@@ -6,8 +6,7 @@ pod's UID. Once that pod is terminating or gone, the member can never serve agai
 A deleted claim keeps its data until the pod that uses it terminates. The operator does not delete such a pod until
 other members have the data. If the data cannot be replicated, the status tells the user how to save it.
 
-The bootstrap guard is a form of the configuration file with which etcd exits instead of starting on an empty data
-directory (see `resources.config_map`). That exit is how the operator detects an emptied volume.
+The operator detects an emptied volume from the exit that the bootstrap guard causes.
 """
 
 from etcd_operator.api.cluster.reasons import Reason

@@ -1,7 +1,6 @@
 """Performs the cutover of a restore: stops all members, switches them to the restored data, and verifies that data.
 
-Before the cutover, `staging` has written ("staged") the restored data to a new directory on each volume. That module
-describes the states of a restore. A backup contains the fences of its cluster.
+`staging` describes the states of a restore. A backup contains the fences of its cluster.
 """
 
 from dataclasses import replace

@@ -1,8 +1,4 @@
-"""Computes `status.restore` from the request and the stored records, so that a stale status cannot affect it.
-
-`staging` describes the states of a restore. The cutover is the part in which all members stop and then start with the
-restored data.
-"""
+"""Computes `status.restore` from the request and the stored records, so that a stale status cannot affect it."""
 
 from datetime import datetime, timedelta
 

@@ -1,8 +1,6 @@
 """Stages the data for a restore or a rollback on the members' volumes.
 
-To stage is to write the data next to a member's current data, without using it yet. The cutover then switches the
-members to the staged data (see `cutover`). Each state of a restore is recorded on the ConfigMap and the StatefulSet
-before its work begins:
+Each state of a restore is recorded on the ConfigMap and the StatefulSet before its work begins:
 
 - Staging: Staging pods write the restored data to a new directory on each volume. The members keep serving, and other
   rules take priority. A volume that is replaced meanwhile is staged again.

@@ -3,9 +3,6 @@
 For each member, the operator updates the configuration file, updates the pod template, deletes the pod, and waits for
 the member to recover. Members that are down go first, because the change may fix them. Followers are next. The leader
 transfers leadership and goes last. A member that does not recover stops the rollout.
-
-In this module, a revision identifies a version of the members' pod template and configuration, as in a StatefulSet. The
-target revision is the one that all members should reach. It is empty while the user's spec cannot be rolled out.
 """
 
 from dataclasses import replace

@@ -1,8 +1,4 @@
-"""Applies changed settings to helper pods that cannot start.
-
-Helper pods are the short-lived pods that the operator runs for tasks such as a restore or a volume cleanup. A pod's
-spec is immutable, so a pod with old settings is replaced.
-"""
+"""Replaces the helper pods that cannot start and have old settings, because a pod's spec is immutable."""
 
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
