@@ -459,6 +459,12 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
+                currentEtcd:
+                  description: Set to Unknown if the API server has used an etcd that its pod template does not
+                    name. The binding then does not treat the API server as new, even after its pods are gone.
+                  type: string
+                  enum:
+                    - Unknown
                 strayWrites:
                   description: Present if the API server ran on another etcd after it was bound. The binding is
                     not ready until you acknowledge the incident.

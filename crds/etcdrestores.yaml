@@ -794,6 +794,13 @@ spec:
                   type: string
                   format: date-time
                   maxLength: 64
+                rollback:
+                  description: 'Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous
+                    data. Skipped: this object was recreated with that field set.'
+                  type: string
+                  enum:
+                    - Rejected
+                    - Skipped
                 conditions:
                   description: |-
                     Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.

@@ -473,6 +473,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              currentEtcd:
+                description: Set to Unknown if the API server has used an etcd that its pod template does not name.
+                  The binding then does not treat the API server as new, even after its pods are gone.
+                enum:
+                - Unknown
+                type: string
               etcdClusterID:
                 description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
                   and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
@@ -6904,6 +6910,13 @@ spec:
                 - RollingBack
                 - RolledBack
                 - Canceled
+                - Skipped
+                type: string
+              rollback:
+                description: 'Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous
+                  data. Skipped: this object was recreated with that field set.'
+                enum:
+                - Rejected
                 - Skipped
                 type: string
               safetySnapshot:

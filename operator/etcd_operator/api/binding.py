@@ -324,6 +324,10 @@ class ApiServerBindingStatus(ApiModel):
     """Flags that configure kube-apiserver to use the EtcdCluster."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
+    current_etcd: Literal["Unknown"] | None = None
+    """Set to Unknown if the API server has used an etcd that its pod template does not name. The binding then does not
+    treat the API server as new, even after its pods are gone.
+    """
     stray_writes: StrayWrites | None = None
     """Present if the API server ran on another etcd after it was bound. The binding is not ready until you acknowledge
     the incident.

@@ -207,6 +207,10 @@ class EtcdRestoreStatus(ApiModel):
     """Uncompressed size of the snapshot."""
     completed_at: Time | None = None
     """Time when the cluster started to serve the restored data."""
+    rollback: Literal["Rejected", "Skipped"] | None = None
+    """Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous data. Skipped: this object
+    was recreated with that field set.
+    """
     conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
     """Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 

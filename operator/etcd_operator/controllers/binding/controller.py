@@ -31,7 +31,6 @@ from etcd_operator.controllers.binding.status import build_migration_status, bui
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import BINDING_FINALIZER, Manifest
-from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Step, update_metadata
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, RejectedError, Result
@@ -159,14 +158,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         await self._control_planes.forget(memory.key.namespace, memory.key.name)
 
     def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
-        """Return the conditions that become Unknown when an object that the binding needs is too large to read.
-
-        A Bound condition that is False is kept, because its reason can be the only record of a check that blocks the
-        change.
-        """
-        binding = KubeObject(raw)
-        types = ("Ready",) if binding.condition("Bound").status == "False" else self.live_conditions
-        return (*types, "ReadyForCutover") if has_migration(raw) else types
+        return (*self.live_conditions, "ReadyForCutover") if has_migration(raw) else self.live_conditions
 
     async def _observe(self, memory: BindingMemory, raw: Manifest, *, refresh: bool) -> Observation:
         """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""

@@ -226,6 +226,7 @@ def _status(
         certificate_digest=previous.certificate_digest,
         cluster_uid=_cluster_uid(observed, problem),
         etcd_cluster_id=observed.served_data.cluster_id if observed.served_data else None,
+        current_etcd=_current_etcd(observed, problem),
         arguments=_arguments(observed, desired, problem),
         instances=pods,
         conditions=conditions(
@@ -280,6 +281,13 @@ def _arguments(observed: Observation, desired: EtcdClientConfig | None, problem:
     if desired and problem is None:
         return desired.arguments
     return observed.binding.status.arguments if holds_reservation(observed) else ()
+
+
+def _current_etcd(observed: Observation, problem: Problem | None) -> str | None:
+    """Keep the finding that the API server's etcd is unknown until all checks pass."""
+    if problem is None:
+        return None
+    return "Unknown" if problem.reason == Reason.CURRENT_ETCD_UNKNOWN else observed.binding.status.current_etcd
 
 
 def _certificate(observed: Observation) -> str | None:

@@ -14,7 +14,7 @@ from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
 from etcd_operator.core.backup.encryption import IdentitySecret
-from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
+from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
@@ -202,16 +202,12 @@ def summarize_snapshot(backup: EtcdBackup) -> SafetySnapshot:
 
 def is_finished(restore: EtcdRestore) -> bool:
     """Return whether the status is final, regardless of later changes to the EtcdCluster."""
-    if restore.status.phase not in FINISHED_RESTORE_PHASES:
+    status = restore.status
+    if status.phase not in FINISHED_RESTORE_PHASES:
         return False
-    if any(condition.reason == RestoreReason.ROLLBACK_SKIPPED for condition in restore.status.conditions):
+    if not restore.spec.rollback or status.phase == "RolledBack" or status.rollback == "Skipped":
         return True
-    generation = restore.metadata.generation
-    rollback_rejected = any(
-        entry.reason == RestoreReason.CANNOT_ROLL_BACK and entry.observed_generation == generation
-        for entry in restore.status.conditions
-    )
-    return not restore.spec.rollback or restore.status.phase == "RolledBack" or rollback_rejected
+    return status.rollback == "Rejected" and status.observed_generation == restore.metadata.generation
 
 
 def is_marked_finished(restore: EtcdRestore) -> bool:

@@ -24,6 +24,11 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.ALREADY_FINISHED: "Skipped",
     RestoreReason.ROLLBACK_SKIPPED: "Skipped",
 }
+#: The value of `status.rollback`, by the reason of the problem.
+_ROLLBACK_BY_REASON: dict[str, str] = {
+    RestoreReason.CANNOT_ROLL_BACK: "Rejected",
+    RestoreReason.ROLLBACK_SKIPPED: "Skipped",
+}
 
 
 def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreStatus:
@@ -55,6 +60,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         safety_snapshot=snapshot,
         size=Quantity.from_bytes(source.snapshot_bytes) if source and source.snapshot_bytes else None,
         completed_at=previous.completed_at or (progress.since if progress and phase == "Completed" else None),
+        rollback=_ROLLBACK_BY_REASON.get(reason),
         conditions=_conditions(observed, phase, reason, message, is_blocked=is_blocked),
     )
 
@@ -78,6 +84,8 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
         reason, message = "Completed", "The backup was restored."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
     update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
+    if status.rollback == "Rejected":
+        update["rollback"] = None
     return status.model_copy(update=update)
 
 

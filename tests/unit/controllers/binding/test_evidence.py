@@ -105,6 +105,17 @@ def test_api_server_that_serves_without_etcd_flags_is_not_new_even_after_it_stop
     assert_refused(world, "CurrentEtcdUnknown")
 
 
+def test_another_problem_does_not_erase_that_the_api_server_had_an_etcd(world: HostedWorld) -> None:
+    world.container["readinessProbe"] = {"tcpSocket": {"port": 6443}}
+    world.start_pod("old", uses_cluster=False)
+    assert_refused(world, "CurrentEtcdUnknown")
+    world.delete_pod("old")
+    world.container["command"] = ["/entrypoint.sh"]
+    assert_refused(world, "ArgumentsUnreadable")
+    world.container["command"] = ["kube-apiserver"]
+    assert_refused(world, "CurrentEtcdUnknown")
+
+
 def test_api_server_that_waited_for_an_etcd_before_it_exited_is_not_new(world: HostedWorld) -> None:
     pod = world.start_pod("old", ready=False, uses_cluster=False)
     set_container_state(pod, state={"waiting": {"reason": "CrashLoopBackOff"}}, lastState=exited_after(21))

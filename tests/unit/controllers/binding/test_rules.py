@@ -485,14 +485,7 @@ def test_workload_without_etcd_flags_is_refused_while_pods_use_another_etcd() ->
     assert reason(make_observation(workload=workload(), pods=(crashes,))) == ""
     assert reason(make_observation(workload=workload(), pods=(pod("p", workload(f"--etcd-servers={HOST}")),))) == ""
     assert reason(make_observation(workload=workload(), pods=(old,), binding=binding(acceptDifferentData=True))) == ""
-    condition = {
-        "type": "Bound",
-        "status": "False",
-        "reason": "CurrentEtcdUnknown",
-        "message": "",
-        "lastTransitionTime": AT,
-    }
-    before = binding().model_copy(update={"status": ApiServerBindingStatus.model_validate({"conditions": [condition]})})
+    before = binding().model_copy(update={"status": ApiServerBindingStatus(current_etcd="Unknown")})
     assert reason(make_observation(workload=workload(replicas=0), binding=before)) == "CurrentEtcdUnknown"
     assert reason(make_observation(workload=workload(FOREIGN, replicas=0), binding=before)) == ""
 

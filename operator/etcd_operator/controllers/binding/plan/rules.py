@@ -359,8 +359,8 @@ _RULES: tuple[Callable[[Observation, EtcdClientConfig | None], Problem | None], 
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
     _check_volume_conflict,
-    # These come last, because another tenant can cause them. They must not replace the condition reason
-    # CurrentEtcdUnknown, which `check_current_etcd_known` reads back.
+    # These come last, because another tenant can cause them. They must not keep `check_current_etcd_known` from
+    # recording what it finds.
     _check_unreadable_bindings,
     _check_cluster_hibernated,
 )

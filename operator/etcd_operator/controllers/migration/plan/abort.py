@@ -36,7 +36,6 @@ from etcd_operator.controllers.migration.plan.steps import (
 from etcd_operator.controllers.migration.resources import lift_connection, record_name
 from etcd_operator.controllers.migration.state import Observation, has_other_alarm, may_be_fenced
 from etcd_operator.core.backoff import Backoff
-from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import settings_digest
@@ -302,7 +301,7 @@ def _find_rollback_problem(observed: Observation) -> Problem | None:
         return problem
     if progress and progress.phase == "RollingBack" and progress.error:
         return _not_reset(observed, progress.error)
-    if restore and any(item.reason == RestoreReason.CANNOT_ROLL_BACK for item in restore.status.conditions):
+    if restore and restore.status.rollback == "Rejected":
         retry = f"To retry the rollback, delete EtcdRestore {restore.metadata.name}."
         return _not_reset(observed, sentences(restore.status.message, retry))
     return None
