@@ -18,7 +18,6 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.events import EventRecorder
-from etcd_operator.clients.kube.metadata import ensure_finalizer
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, CONFIGMAPS, ETCDCLUSTERS, SECRETS
 from etcd_operator.controllers.cluster.observe.bindings import find_accepted_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
@@ -88,8 +87,7 @@ class ClusterFinalizer:
         # After an orphan deletion, the in-use ConfigMap stays. It keeps the objects that the operator adopted again.
         if not is_orphaned:
             await self._delete(live for live in objects if live.name == names.in_use)
-        with suppress(NotFound):
-            await ensure_finalizer(self._kube, raw, CLUSTER_FINALIZER, wanted=False)
+        await _remove_finalizer(self._kube, raw, CLUSTER_FINALIZER)
 
     async def _delete_data(self, cluster: KubeObject, objects: list[KubeObject]) -> None:
         names = self._names(cluster)
@@ -118,6 +116,17 @@ class ClusterFinalizer:
         return Names(name=cluster.name, namespace=cluster.namespace, domain=self._domain)
 
 
+async def _remove_finalizer(kube: Kube, raw: Manifest, name: str) -> None:
+    """Remove one finalizer from an EtcdCluster that may be gone. Raises `Conflict` if the EtcdCluster has changed."""
+    metadata = raw["metadata"]
+    if name not in metadata.get("finalizers", ()):
+        return
+    others = [finalizer for finalizer in metadata["finalizers"] if finalizer != name]
+    change = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"], "finalizers": others}
+    with suppress(NotFound):
+        await kube.patch(ETCDCLUSTERS, metadata["namespace"], metadata["name"], {"metadata": change}, kind="merge")
+
+
 async def is_namespace_terminating(kube: Kube, namespace: str) -> bool:
     """Ask with a dry run, which needs no permission to read Namespaces. Any other failure counts as False."""
     probe = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "namespace-check", "namespace": namespace}}
@@ -137,8 +146,7 @@ async def release_terminating_namespace(kube: Kube, namespace: str) -> bool:
     if not await is_namespace_terminating(kube, namespace):
         return False
     for raw in await kube.list(ETCDCLUSTERS, namespace):
-        with suppress(NotFound):
-            await ensure_finalizer(kube, raw, CLUSTER_FINALIZER, wanted=False)
+        await _remove_finalizer(kube, raw, CLUSTER_FINALIZER)
     return True
 
 
@@ -166,8 +174,7 @@ class CopiesFinalizer:
             message = f"Some client Secrets could not be deleted. Delete them manually: {'; '.join(failures)}."
             self._events.emit(raw, "Warning", "ClientSecretCleanupFailed", message)
         self._failing_since.pop(uid, None)
-        with suppress(NotFound):
-            await ensure_finalizer(self._kube, raw, CLIENT_COPIES_FINALIZER, wanted=False)
+        await _remove_finalizer(self._kube, raw, CLIENT_COPIES_FINALIZER)
         return True
 
     async def _delete_copies(self, namespace: str, name: str, uid: str) -> list[str]:

@@ -445,15 +445,12 @@ Check = CheckDeletion | CheckReplacement | CheckApply
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Plan:
-    """The result of a rule.
+class Plan(base.Plan):
+    """The result of a rule. Its steps run concurrently.
 
-    Attributes:
-        steps: Steps to run concurrently.
-        waiting: What the cluster is waiting for, or "".
+    A rule sets neither `problem` nor `requeue_after`. Its operation declares reports and deadlines instead.
     """
 
-    steps: tuple[Step, ...] = ()
     #: All of these must pass before any step starts.
     checks: tuple[Check, ...] = ()
     #: The rule's name, for logs and for tracking rejected writes. Code that must recognize a plan uses `operation`.
@@ -461,7 +458,6 @@ class Plan:
     operation: OperationName | None = None
     #: Whether the steps only ask Kubernetes to try again, which is no progress.
     is_reminder: bool = False
-    waiting: str = ""
 
     @classmethod
     def of(cls, *steps: Step) -> Self:
