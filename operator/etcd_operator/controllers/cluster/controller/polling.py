@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.operations.tls.reload import time_until_s
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
+from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.kube.names import Names
 from etcd_operator.runtime.controller import Priority
@@ -134,7 +135,8 @@ def _jitter(observed: Observation) -> float:
 
 def is_impaired(state: ClusterState, plan: Plan) -> bool:
     """Whether a cluster that has served clients lacks a member or rejects writes, and the operator may repair it."""
-    if not _has_client_service(state) or state.observed.cluster.spec.paused or state.desired.is_shut_down:
+    may_act = not state.observed.cluster.spec.paused and not state.is_blocked(Scope.EVERYTHING)
+    if not may_act or not _has_client_service(state) or state.desired.is_shut_down:
         return False
     membership = state.membership
     if membership.unhealthy or membership.learners or not all(map(is_fence, membership.alarms)):
