@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
+from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.backup.controller import EtcdBackupController
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.core.kube.names import BACKUP_ID, OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER, Manifest
@@ -343,3 +344,25 @@ def test_jobs_can_pull_the_operator_image(purpose: str) -> None:
     assert world.jobs() == [purpose]
     (job,) = [item for item in world.objects.values() if item["kind"] == "Job"]
     assert job["spec"]["template"]["spec"]["imagePullSecrets"] == [{"name": "operator-registry"}]
+
+
+def test_rejected_job_keeps_the_backup_pending() -> None:
+    world = World()
+    world.rejected_kinds["Job"] = "exceeded quota"
+    world.create_cluster()
+    world.reconcile()
+    assert (world.status["phase"], world.status["conditions"][0]["reason"]) == ("Pending", "JobRejected")
+
+
+def test_backup_does_not_end_before_its_id_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def forbid(*_: Any, **__: Any) -> None:
+        raise Forbidden(status=403, reason="Forbidden", message="denied by a policy")
+
+    world = World()
+    world.create_cluster()
+    world.settle()
+    world.finish_job(agent_result(SAVE_RESULT))
+    monkeypatch.setattr(world, "patch", forbid)
+    assert [world.reconcile().requeue_after for _ in range(3)] == pytest.approx([2, 4, 8])
+    assert world.status["phase"] == "Running"
+    assert world.events[-1].startswith("RequestRejected: Cannot patch EtcdBackup nightly: denied by a policy.")
