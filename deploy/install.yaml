@@ -5293,6 +5293,14 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  id:
+                    description: 'Identifies the change.
+
+
+                      Set the annotation externaletcd.io/approve-rollout to this value to start now, or externaletcd.io/skip-rollout
+                      to keep the previous templates.'
+                    maxLength: 512
+                    type: string
                   phase:
                     description: 'State of the rollout. The UpToDate condition explains it.
 
@@ -5306,14 +5314,6 @@ spec:
                     - Running
                     - Failed
                     type: string
-                  revision:
-                    description: 'Identifies the change.
-
-
-                      Set the annotation externaletcd.io/approve-rollout to this value to start now, or externaletcd.io/skip-rollout
-                      to keep the previous templates.'
-                    maxLength: 512
-                    type: string
                   startedAt:
                     description: Time when the rollout started. While it is set, the cluster counts toward the limit
                       of concurrent rollouts.
@@ -5321,7 +5321,7 @@ spec:
                     maxLength: 64
                     type: string
                 required:
-                - revision
+                - id
                 type: object
               pendingChanges:
                 description: Spec changes that are not applied yet, each with the reason.

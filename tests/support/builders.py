@@ -33,7 +33,7 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import pod_disruption_budget, stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.revision import applied_spec_json, with_initial_revision
+from etcd_operator.controllers.cluster.state.desired.rendering import applied_spec_json, with_initial_hash
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Member, MemberList, MemberProbe, MemberReport
@@ -76,7 +76,7 @@ def make_desired(*, cluster_id: str | None = "", bootstrap_id: str = BOOTSTRAP_I
         members=NAMES.members(wanted.members),
         bootstrap_id=bootstrap_id,
     )
-    desired = with_initial_revision(desired)
+    desired = with_initial_hash(desired)
     if cluster_id is None:
         return desired
     member_records = {
@@ -350,7 +350,7 @@ def _objects(desired: DesiredCluster) -> Objects:
     budget, service = pod_disruption_budget(desired), client_service(desired)
     desired = with_ca_digests(desired)
     refreshed = {n.BOOTSTRAP_GUARD: desired.bootstrap_guard_marker(desired.members[0])} if desired.bootstrapped else {}
-    annotations = {n.REVISION: desired.revision, **desired.ca_annotations, **refreshed}
+    annotations = {n.TEMPLATE_HASH: desired.template_hash, **desired.ca_annotations, **refreshed}
     return Objects(
         stateful_sets=Workload.by_name([live(with_hash(stateful_set(desired)))]),
         config_maps=KubeObject.by_name([live(with_hash(config_map(desired)))]),

@@ -6,7 +6,7 @@ from typing import Any
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
-from etcd_operator.core.kube.names import REVISION, SERVING_LABEL, Manifest
+from etcd_operator.core.kube.names import SERVING_LABEL, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 
@@ -100,7 +100,7 @@ def migration(spec: Manifest | None = None, **status: Any) -> EtcdMigration:
 
 
 def pod(name: str, *, ready: bool = True, revision: str = "old", serving: str = "true") -> Pod:
-    metadata = {"name": name, "annotations": {REVISION: revision}, "labels": {SERVING_LABEL: serving}}
+    metadata = {"name": name, "annotations": {TEMPLATE_HASH: revision}, "labels": {SERVING_LABEL: serving}}
     container = {"name": "etcd", "state": {"running": {}}}
     status = {"conditions": [{"type": "Ready", "status": str(ready)}], "containerStatuses": [container]}
     return Pod({"metadata": metadata, "status": status})

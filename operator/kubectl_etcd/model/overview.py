@@ -196,11 +196,11 @@ def _rollout_steps(cluster: EtcdCluster, reasons: set[str]) -> Iterator[tuple[st
         return
     annotate = f"annotate etcdcluster {cluster.metadata.name} --overwrite"
     if Reason.ROLLOUT_AWAITING_APPROVAL in reasons:
-        yield "Restart the pods to apply the operator upgrade", f"{annotate} {APPROVE_ROLLOUT}={rollout.revision}"
+        yield "Restart the pods to apply the operator upgrade", f"{annotate} {APPROVE_ROLLOUT}={rollout.id}"
     if Reason.ROLLOUT_FAILED in reasons:
         yield (
             "Skip this cluster, so that the operator upgrade continues with other clusters",
-            f"{annotate} {SKIP_ROLLOUT}={rollout.revision}",
+            f"{annotate} {SKIP_ROLLOUT}={rollout.id}",
         )
 
 

@@ -14,7 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.names import DEFRAGMENT, REVISION
+from etcd_operator.core.kube.names import DEFRAGMENT, TEMPLATE_HASH
 from etcd_operator.core.kube.views import Pod
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import Side
@@ -77,8 +77,8 @@ def restart_progress(
     previous = find_condition(before.status.conditions, "Progressing")
     if reverted and previous not in cluster.status.conditions:
         raise OperationError(reverted)
-    old_revisions = {pod.annotations.get(REVISION) for pod in old_pods}
-    restarted = [pod for pod in pods if pod.is_ready and pod.annotations.get(REVISION) not in old_revisions]
+    old_hashes = {pod.annotations.get(TEMPLATE_HASH) for pod in old_pods}
+    restarted = [pod for pod in pods if pod.is_ready and pod.annotations.get(TEMPLATE_HASH) not in old_hashes]
     return until_ready(cluster, has_taken_effect=len(restarted) == cluster.spec.members)
 
 

@@ -21,7 +21,7 @@ from e2e.framework.cluster import OPERATOR, Etcd, Manifest, kill_operator
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberReport, hex_id
-from etcd_operator.core.kube.names import REVISION
+from etcd_operator.core.kube.names import TEMPLATE_HASH
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.errors import ClusterError
 
@@ -322,14 +322,14 @@ def scale(context: FaultContext, size: int) -> str:
 def restart(context: FaultContext, rng: Random) -> str:
     """Request a rolling restart, and wait until every pod has the new revision."""
     etcd = context.etcd
-    old = {pod["metadata"]["annotations"].get(REVISION) for pod in etcd.pods().values()}
+    old = {pod["metadata"]["annotations"].get(TEMPLATE_HASH) for pod in etcd.pods().values()}
     etcd.cluster.kubectl(
         *("-n", etcd.namespace, "annotate", f"etcd/{etcd.name}", "--overwrite"),
         f"externaletcd.io/restart={rng.getrandbits(32):08x}",
     )
 
     def is_rolled_out(pods: Snapshot) -> bool:
-        revisions = {pod["metadata"]["annotations"].get(REVISION) for pod in pods.values()}
+        revisions = {pod["metadata"]["annotations"].get(TEMPLATE_HASH) for pod in pods.values()}
         return len(pods) >= 3 and len(revisions) == 1 and not revisions & old
 
     pods = etcd.cluster.wait_for(

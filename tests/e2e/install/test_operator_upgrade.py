@@ -71,7 +71,7 @@ def test_changed_templates_are_rolled_out_in_order(cluster: Cluster, namespace: 
     for etcd in fleet:
         wait_rollout(etcd, "RolloutAwaitingApproval")
     assert first.status()["operatorRollout"]["changes"] == ["config.watch-progress-notify-interval", "proxy"]
-    approved.patch({"metadata": {"annotations": {APPROVE_ROLLOUT: approved.status()["operatorRollout"]["revision"]}}})
+    approved.patch({"metadata": {"annotations": {APPROVE_ROLLOUT: approved.status()["operatorRollout"]["id"]}}})
     wait_rollout(approved, "TemplatesCurrent")
     assert (pod_uids(first), pod_uids(second)) == (before["a"], before["b"])
     updated = pod_uids(approved)

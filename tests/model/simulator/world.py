@@ -19,7 +19,7 @@ from etcd_operator.core.kube.names import (
     CLUSTER_RECORD,
     DIRECTORY_ID_ANNOTATION,
     MEMBER_STATE,
-    REVISION,
+    TEMPLATE_HASH,
     Manifest,
 )
 from model.simulator.etcd import Data, Etcd, Volume
@@ -655,7 +655,7 @@ class World:
         runs = {(process.version, process.snapshot_count) for process in self.etcd.processes.values()}
         if runs != {(self.spec.version, self.spec.options.snapshot_count)}:
             return f"members run versions, and save snapshots after so many entries: {runs}"
-        revisions = {annotations(pod).get(REVISION) for pod in self.store.all("Pod")}
+        revisions = {annotations(pod).get(TEMPLATE_HASH) for pod in self.store.all("Pod")}
         if revisions != {record_fields(self.store.get("ConfigMap", "a-config")).get("revision")}:
             return f"pods are of the revisions {revisions}"
         return None

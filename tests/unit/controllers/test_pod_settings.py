@@ -26,7 +26,7 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deployment
 from etcd_operator.controllers.cluster.resources.records import Recovery, Restore, Restored
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.desired.revision import find_spec_problems
+from etcd_operator.controllers.cluster.state.desired.rendering import find_spec_problems
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation

@@ -159,7 +159,7 @@ def test_no_color(monkeypatch: pytest.MonkeyPatch, no_color: str) -> None:
 )
 def test_operator_rollout_is_shown_with_the_command_that_continues_it(reason: str, annotation: str) -> None:
     conditions = [*healthy_status()["conditions"], condition("UpToDate", reason, "The pods must restart.")]
-    outdated = cluster(conditions=conditions, operatorRollout={"revision": "abc", "changes": ["proxy"]})
+    outdated = cluster(conditions=conditions, operatorRollout={"id": "abc", "changes": ["proxy"]})
     output = show(cluster=outdated)
     assert f"{reason}: The pods must restart." in output
     assert "Operator rollout:  proxy" in output

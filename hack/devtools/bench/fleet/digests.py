@@ -18,10 +18,10 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.state.ca import trust_digest
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import proxy_config_map_with_source, proxy_login
-from etcd_operator.controllers.cluster.state.desired.revision import with_initial_revision
+from etcd_operator.controllers.cluster.state.desired.rendering import with_initial_hash
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
 from etcd_operator.core.kube.compare import digest
-from etcd_operator.core.kube.names import PROXY_REVISION, Names
+from etcd_operator.core.kube.names import PROXY_HASH, Names
 from etcd_operator.core.kube.views import Claim, KubeObject, Secret, Workload
 
 #: The data of each Secret, by name.
@@ -69,18 +69,19 @@ class Digests:
             peer_ca_digest=trust_digest(mounted[0]["ca.crt"]),
             client_ca_digest=trust_digest(mounted[1]["ca.crt"]),
         )
-        desired = with_initial_revision(desired)
+        desired = with_initial_hash(desired)
         desired = replace(
             desired,
             member_records={
-                member: replace(record, revision=desired.revision) for member, record in desired.member_records.items()
+                member: replace(record, template_hash=desired.template_hash)
+                for member, record in desired.member_records.items()
             },
         )
-        values = [names.origin, desired.revision, desired.peer_ca_digest, desired.client_ca_digest]
+        values = [names.origin, desired.template_hash, desired.peer_ca_digest, desired.client_ca_digest]
         values.append(".".join(_secret_digest(data) for data in mounted))
         if proxy_config := proxy_config_map_with_source(desired):
             values.append(proxy.config_digest(proxy_config, self._login))
-            values.append(proxy_config["metadata"]["annotations"][PROXY_REVISION])
+            values.append(proxy_config["metadata"]["annotations"][PROXY_HASH])
         return values + [digest(manifest) for manifest in self._manifests(desired) if manifest]
 
     def _manifests(self, desired: DesiredCluster) -> list[kube.Manifest | None]:

@@ -121,7 +121,7 @@ OperatorRolloutPhase = Literal["Deferred", "Queued", "Running", "Failed"]
 class OperatorRollout(ApiModel):
     """A restart that is needed because an upgraded operator generates different pod templates or configuration."""
 
-    revision: ShortText
+    id: ShortText
     """Identifies the change.
 
     Set the annotation externaletcd.io/approve-rollout to this value to start now, or externaletcd.io/skip-rollout to

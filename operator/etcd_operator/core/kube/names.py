@@ -36,12 +36,12 @@ CLUSTER_RECORD = f"{GROUP}/cluster-record"
 #: would accept its replacement.
 SKIP_ADMISSION_CHECK = f"{GROUP}/skip-admission-check"
 #: On member pods: the revision of the pod template that they were created from. This is not an etcd revision.
-REVISION = f"{GROUP}/revision"
+TEMPLATE_HASH = f"{GROUP}/template-hash"
 #: On an EtcdCluster: a new value requests a rolling restart.
 RESTART = f"{GROUP}/restart"
 #: On an EtcdCluster: a new value requests a defragmentation.
 DEFRAGMENT = f"{GROUP}/defragment"
-#: On an EtcdCluster: set to the value of `status.operatorRollout.revision` to start or skip that operator rollout. An
+#: On an EtcdCluster: set to the value of `status.operatorRollout.id` to start or skip that operator rollout. An
 #: operator rollout is the rolling restart after an operator upgrade has changed the pods.
 APPROVE_ROLLOUT = f"{GROUP}/approve-rollout"
 SKIP_ROLLOUT = f"{GROUP}/skip-rollout"
@@ -49,7 +49,7 @@ SKIP_ROLLOUT = f"{GROUP}/skip-rollout"
 ROLLOUT_ORDER = f"{GROUP}/rollout-order"
 #: On the proxy ConfigMap: the spec that the proxies were generated from, and a hash of the result.
 PROXY_SOURCE = f"{GROUP}/proxy-source"
-PROXY_REVISION = f"{GROUP}/proxy-revision"
+PROXY_HASH = f"{GROUP}/proxy-hash"
 #: On pod templates: set by `kubectl rollout restart`.
 KUBECTL_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 #: On an EtcdCluster: the restore request (`api.cluster.restore`).

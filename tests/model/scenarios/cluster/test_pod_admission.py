@@ -17,7 +17,9 @@ RESOURCES = {"requests": {"memory": "2Gi"}}
 
 
 def pod_uids(world: World) -> set[str]:
-    return {pod["metadata"]["uid"] for pod in world.store.all("Pod") if n.REVISION in pod["metadata"]["annotations"]}
+    return {
+        pod["metadata"]["uid"] for pod in world.store.all("Pod") if n.TEMPLATE_HASH in pod["metadata"]["annotations"]
+    }
 
 
 def annotate(world: World, key: str, value: str = "now") -> None:
@@ -31,8 +33,8 @@ def restore(world: World) -> None:
 
 def reject_new_revisions(world: World) -> None:
     """Reject the StatefulSet controller's pods of any future revision. Dry runs still pass."""
-    working = world.store.all("Pod")[0]["metadata"]["annotations"][n.REVISION]
-    world.kubernetes.admits = lambda pod: pod["metadata"]["annotations"][n.REVISION] == working
+    working = world.store.all("Pod")[0]["metadata"]["annotations"][n.TEMPLATE_HASH]
+    world.kubernetes.admits = lambda pod: pod["metadata"]["annotations"][n.TEMPLATE_HASH] == working
 
 
 DISRUPTIONS: dict[str, tuple[dict[str, Any], Callable[[World], None]]] = {

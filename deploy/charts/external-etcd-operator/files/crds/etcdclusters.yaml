@@ -3086,9 +3086,9 @@ spec:
                     reports its state.
                   type: object
                   required:
-                    - revision
+                    - id
                   properties:
-                    revision:
+                    id:
                       description: |-
                         Identifies the change.
 

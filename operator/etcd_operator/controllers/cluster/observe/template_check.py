@@ -11,7 +11,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.core.kube.names import REVISION, Manifest
+from etcd_operator.core.kube.names import TEMPLATE_HASH, Manifest
 
 #: Delay before a rejected template is retried. The user may have changed an admission policy instead of the spec.
 TEMPLATE_RETRY_SECONDS = 60.0
@@ -23,25 +23,25 @@ class TemplateCheck:
     """Runs one dry run for each spec change of a cluster, and repeats it every minute while it is rejected."""
 
     def __init__(self) -> None:
-        #: The last checked revision, and its rejection message ("" if accepted).
-        self._revision = ""
+        #: The last checked template hash, and its rejection message ("" if accepted).
+        self._template_hash = ""
         self._rejection = ""
         self._retry_at = 0.0
 
     async def find_rejections(self, kube: Kube, state: ClusterState, now: float) -> Mapping[str, str]:
-        """Return the rejection message for the pending pod template, by revision. `now` is in monotonic seconds."""
-        revision = _pending_revision(state)
-        if not revision:
+        """Return the rejection message for the pending pod template, by its hash. `now` is in monotonic seconds."""
+        template_hash = _pending_hash(state)
+        if not template_hash:
             return {}
-        if revision != self._revision or (self._rejection and now >= self._retry_at):
+        if template_hash != self._template_hash or (self._rejection and now >= self._retry_at):
             try:
-                rejection = await _dry_run(kube, stateful_set(replace(state.desired, template_revision=revision)))
+                rejection = await _dry_run(kube, stateful_set(replace(state.desired, stateful_set_hash=template_hash)))
             except KubeError:
                 return {}
-            self._revision = revision
+            self._template_hash = template_hash
             self._rejection = rejection
             self._retry_at = now + TEMPLATE_RETRY_SECONDS
-        return {revision: self._rejection} if self._rejection else {}
+        return {template_hash: self._rejection} if self._rejection else {}
 
 
 async def _dry_run(kube: Kube, manifest: Manifest) -> str:
@@ -53,10 +53,10 @@ async def _dry_run(kube: Kube, manifest: Manifest) -> str:
     return ""
 
 
-def _pending_revision(state: ClusterState) -> str:
-    """Return the target revision of a rolling restart if no pod uses it yet, otherwise an empty string."""
+def _pending_hash(state: ClusterState) -> str:
+    """Return the target hash of a rolling restart if no pod uses it yet, otherwise an empty string."""
     desired = state.desired
-    pod_revisions = {pod.annotations.get(REVISION) for pod in state.observed.objects.pods.values()}
-    if not desired.bootstrapped or desired.target_revision in {desired.revision, *pod_revisions}:
+    pod_hashes = {pod.annotations.get(TEMPLATE_HASH) for pod in state.observed.objects.pods.values()}
+    if not desired.bootstrapped or desired.target_hash in {desired.template_hash, *pod_hashes}:
         return ""
-    return desired.target_revision
+    return desired.target_hash

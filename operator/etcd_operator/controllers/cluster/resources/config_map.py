@@ -41,20 +41,20 @@ def _recovery_config(desired: DesiredCluster) -> dict[str, str]:
     text = recovery_file(
         name=member,
         data_dir=desired.names.data_directory(desired.member_record(member).directory_id),
-        version=desired.at_revision(desired.revision_of(member)).spec.version,
+        version=desired.with_spec_of(desired.hash_of(member)).spec.version,
         peer_url=desired.peer_url(member),
         client_url=desired.client_url(member),
         token=desired.token,
-        options=etcd_options(desired.at_revision(desired.revision_of(member)).spec),
+        options=etcd_options(desired.with_spec_of(desired.hash_of(member)).spec),
     )
     return {RECOVERY_FILE: text}
 
 
 def _member_config(desired: DesiredCluster, member: str) -> str:
-    record, desired = desired.member_record(member), desired.at_revision(desired.revision_of(member))
+    record, desired = desired.member_record(member), desired.with_spec_of(desired.hash_of(member))
     has_bootstrap_guard = desired.awaits_backup or (desired.bootstrapped and not record.joining)
     initial_members = (member,) if has_bootstrap_guard else desired.members
-    rendering = desired.renderings.get(desired.revision_of(member))
+    rendering = desired.renderings.get(desired.hash_of(member))
     text = member_file(
         name=member,
         data_dir=desired.names.data_directory(record.directory_id),

@@ -59,10 +59,10 @@ class DesiredCluster:
         applied_spec: JSON of `spec`. It is stored in the cluster record, so that it survives the loss of the status.
         members: Names of the members that should run. After bootstrap, they follow etcd's member list.
         bootstrap_id: Identifies one bootstrap, and names the data directory of its initial members.
-        revision: Short hash of the rendering of the applied spec.
-        revisions: During a rolling restart, the other specs that members run or will run, by revision.
-        renderings: The pod template and etcd settings of each revision. The builders prefer them to the spec.
-        template_revision: The revision from which the pod template is built.
+        template_hash: Short hash of the rendering of the applied spec.
+        other_specs: During a rolling restart, the other specs that members run or will run, by template hash.
+        renderings: The pod template and etcd settings of each template hash. The builders prefer them to the spec.
+        stateful_set_hash: The template hash from which the pod template is built.
         cluster_id: etcd's cluster ID, or "" until bootstrap is recorded. Once it is set, every member that is not
             joining has the bootstrap guard.
     """
@@ -73,14 +73,14 @@ class DesiredCluster:
     applied_spec: str
     members: tuple[str, ...]
     bootstrap_id: str
-    revision: str = ""
-    revisions: Mapping[str, EtcdClusterSpec] = field(default_factory=dict)
+    template_hash: str = ""
+    other_specs: Mapping[str, EtcdClusterSpec] = field(default_factory=dict)
     renderings: Mapping[str, Rendering] = field(default_factory=dict)
-    template_revision: str = ""
-    #: The revision that all members should reach. It differs from `revision` during a rolling restart, and is ""
-    #: while the user's spec cannot be rolled out.
-    target_revision: str = ""
-    #: Set while the user's spec still requests a revision whose rollout was reverted.
+    stateful_set_hash: str = ""
+    #: The template hash that all members should reach. It differs from `template_hash` during a rolling restart, and is
+    #: "" while the user's spec cannot be rolled out.
+    target_hash: str = ""
+    #: Set while the user's spec still requests a template hash whose rollout was reverted.
     reverted: RevertedRollout | None = None
     #: The value of the restart annotation for the last completed restart.
     restart: str = ""
@@ -106,7 +106,7 @@ class DesiredCluster:
     restore_history: frozenset[str] = frozenset()
     #: Discovered external names and addresses for the server certificate, in addition to the user's extra SANs.
     external_sans: tuple[str, ...] = ()
-    #: The user's current `spec.objectMetadata`. It does not depend on a revision.
+    #: The user's current `spec.objectMetadata`. It needs no restart.
     object_metadata: ObjectMetadata = field(default_factory=ObjectMetadata)
     #: The metadata of the live StatefulSet's claim template, which is immutable. None if there is no such template.
     live_claim_metadata: Manifest | None = None
@@ -171,8 +171,8 @@ class DesiredCluster:
 
     @property
     def is_rolling_out(self) -> bool:
-        """Whether the members are being moved to another revision than the applied one."""
-        return self.target_revision not in ("", self.revision)
+        """Whether the members are being moved to another template hash than the applied one."""
+        return self.target_hash not in ("", self.template_hash)
 
     @property
     def in_memory(self) -> bool:
@@ -229,19 +229,19 @@ class DesiredCluster:
     def with_member_records(self, updates: Mapping[str, MemberRecord]) -> Self:
         return replace(self, member_records={**self.member_records, **updates})
 
-    def at_revision(self, revision: str) -> Self:
-        """Return a copy with the spec of `revision`. An unknown revision leaves the spec unchanged."""
-        return replace(self, spec=self.revisions.get(revision, self.spec))
+    def with_spec_of(self, template_hash: str) -> Self:
+        """Return a copy with the spec of `template_hash`. An unknown template hash leaves the spec unchanged."""
+        return replace(self, spec=self.other_specs.get(template_hash, self.spec))
 
     @property
     def oldest_version(self) -> str:
         """The oldest etcd version that any member runs or will run."""
-        in_use = {self.target_revision, *(self.revision_of(member) for member in self.members)}
-        specs = [self.spec, *(spec for revision, spec in self.revisions.items() if revision in in_use)]
+        in_use = {self.target_hash, *(self.hash_of(member) for member in self.members)}
+        specs = [self.spec, *(spec for template_hash, spec in self.other_specs.items() if template_hash in in_use)]
         return min((spec.version for spec in specs), key=version_number)
 
-    def revision_of(self, member: str) -> str:
-        return self.member_record(member).revision or self.revision
+    def hash_of(self, member: str) -> str:
+        return self.member_record(member).template_hash or self.template_hash
 
     def bootstrap_guard_marker(self, member: str) -> str:
         """Return the value that marks a pod as having the member's bootstrap guard, or "" if there is no guard yet."""
@@ -326,25 +326,25 @@ def record_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "Stat
 
 def _cluster_record(desired: DesiredCluster) -> ClusterRecord:
     members = {
-        name: replace(desired.member_record(name), revision=desired.revision_of(name)) for name in desired.members
+        name: replace(desired.member_record(name), template_hash=desired.hash_of(name)) for name in desired.members
     }
-    other_revisions = {member.revision for member in members.values()} - {desired.revision}
+    other_hashes = {member.template_hash for member in members.values()} - {desired.template_hash}
     return ClusterRecord(
         version=1,
         bootstrap_id=desired.bootstrap_id,
         applied_spec=json.loads(desired.applied_spec),
-        revision=desired.revision,
+        template_hash=desired.template_hash,
         members=members,
         recorded_at=desired.recorded_at if desired.bootstrapped else "",
-        revisions={
-            revision: spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-            for revision, spec in desired.revisions.items()
-            if revision in other_revisions
+        other_specs={
+            template_hash: spec.model_dump(by_alias=True, exclude_none=True, mode="json")
+            for template_hash, spec in desired.other_specs.items()
+            if template_hash in other_hashes
         },
         renderings={
-            revision: rendering
-            for revision, rendering in desired.renderings.items()
-            if revision in (desired.revision, *other_revisions)
+            template_hash: rendering
+            for template_hash, rendering in desired.renderings.items()
+            if template_hash in (desired.template_hash, *other_hashes)
         },
         reverted=desired.reverted,
         restart=desired.restart,

@@ -44,6 +44,7 @@ def _validate_spec(fields: Manifest) -> Manifest:
 
 Timestamp = Annotated[str, AfterValidator(_validate_timestamp)]
 DirectoryId = Annotated[str, Field(pattern="^[A-Za-z0-9][A-Za-z0-9-]*$")]
+TemplateHash = Annotated[str, Field(alias="revision")]
 MemberName = Annotated[str, Field(pattern="^[a-z0-9][a-z0-9.-]*-[0-9]+$")]
 #: A spec is stored with its default values, so that a changed default does not affect running members.
 SpecFields = Annotated[Manifest, AfterValidator(_validate_spec)]
@@ -58,8 +59,7 @@ class MemberRecord:
             was added later. A member therefore never opens the data of another member.
         member_id: etcd's member ID in hex, or "" if unknown.
         joining: The member was added and has not started, so it gets the join configuration.
-        revision: The spec revision (see `state.desired.revision`) of the member's configuration file, or "" for that of
-            the applied spec.
+        template_hash: The template hash of the member's configuration file, or "" for that of the applied spec.
         outdated_pod: UID of the pod that ran when the file last changed. That pod must be replaced.
         pod: With in-memory storage, the UID of the pod that was observed to have the member's data.
     """
@@ -67,7 +67,7 @@ class MemberRecord:
     directory_id: DirectoryId
     member_id: str = ""
     joining: bool = False
-    revision: str = ""
+    template_hash: TemplateHash = ""
     outdated_pod: str = ""
     pod: str = ""
 
@@ -78,13 +78,13 @@ class MemberRecord:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Rendering:
-    """What the operator generated for one revision.
+    """What the operator generated for one spec.
 
     It is stored, so that a pod that is recreated after an operator upgrade starts as it did before.
 
     Attributes:
         version: The etcd version.
-        pod_template: The pod template, without the annotations for the revision and the CAs.
+        pod_template: The pod template, without the annotations for the template hash and the CAs.
         settings: The configuration file, without the member's identity and the member list.
     """
 
@@ -95,9 +95,9 @@ class Rendering:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RevertedRollout:
-    """A rollout that was stopped because a pod was not created. It stays stopped while the user requests `revision`."""
+    """A rollout that was stopped because a pod was not created. It stays stopped while its hash is requested."""
 
-    revision: str
+    template_hash: TemplateHash
     cause: str
 
 
@@ -292,10 +292,10 @@ class ClusterRecord:
     version: Literal[1]
     bootstrap_id: DirectoryId
     applied_spec: SpecFields
-    revision: str
+    template_hash: TemplateHash
     members: dict[MemberName, MemberRecord]
     recorded_at: Timestamp = ""
-    revisions: dict[str, SpecFields] = field(default_factory=dict)
+    other_specs: Annotated[dict[str, SpecFields], Field(alias="revisions")] = field(default_factory=dict)
     renderings: dict[str, Rendering] = field(default_factory=dict)
     reverted: RevertedRollout | None = None
     restart: str = ""
@@ -312,8 +312,8 @@ class ClusterRecord:
         return EtcdClusterSpec.model_validate(self.applied_spec)
 
     @cached_property
-    def specs_by_revision(self) -> dict[str, EtcdClusterSpec]:
-        return {revision: EtcdClusterSpec.model_validate(fields) for revision, fields in self.revisions.items()}
+    def specs_by_hash(self) -> dict[str, EtcdClusterSpec]:
+        return {key: EtcdClusterSpec.model_validate(fields) for key, fields in self.other_specs.items()}
 
     @property
     def operations(self) -> dict[str, Any]:

@@ -25,9 +25,9 @@ from etcd_operator.core.kube.names import (
     METRICS_PORT,
     ORIGIN,
     PEER_PORT,
-    REVISION,
     SERVING_LABEL,
     SETTINGS_DIGEST,
+    TEMPLATE_HASH,
     Manifest,
     object_labels,
     selector_labels,
@@ -42,9 +42,9 @@ STANDALONE_READINESS_PATH = "/readyz?exclude=data_corruption"
 
 
 def stateful_set(desired: DesiredCluster) -> Manifest:
-    # Claim templates are immutable, so they do not follow the template revision.
+    # Claim templates are immutable, so they do not follow the template hash.
     claims = [] if desired.in_memory else [_volume_claim(desired)]
-    desired = desired.at_revision(desired.template_revision)
+    desired = desired.with_spec_of(desired.stateful_set_hash)
     spec = {
         "serviceName": desired.names.peer_service,
         "replicas": desired.replicas,
@@ -53,21 +53,21 @@ def stateful_set(desired: DesiredCluster) -> Manifest:
         "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain", "whenDeleted": "Retain"},
         "revisionHistoryLimit": 2,
         "selector": {"matchLabels": selector_labels(desired.names.name)},
-        "template": _template_of_revision(desired),
+        "template": _stored_template(desired),
         **({"volumeClaimTemplates": claims} if claims else {}),
     }
     records = record_annotations(desired, "StatefulSet")
     return owned_object(desired, "StatefulSet", desired.names.stateful_set, records, spec=spec)
 
 
-def _template_of_revision(desired: DesiredCluster) -> Manifest:
-    """Return the pod template that is stored for `desired.template_revision`.
+def _stored_template(desired: DesiredCluster) -> Manifest:
+    """Return the pod template that is stored for `desired.stateful_set_hash`.
 
     An earlier operator version may have generated it. Without a stored template, it is generated from the spec.
     """
-    rendering = desired.renderings.get(desired.template_revision)
+    rendering = desired.renderings.get(desired.stateful_set_hash)
     template = deepcopy(rendering.pod_template) if rendering else render_pod_template(desired)
-    annotations = {REVISION: desired.template_revision, **desired.ca_annotations}
+    annotations = {TEMPLATE_HASH: desired.stateful_set_hash, **desired.ca_annotations}
     labels = {SERVING_LABEL: "false"} if desired.is_closed_to_clients else {}
     return {**template, "metadata": merge(template["metadata"], {"annotations": annotations, "labels": labels})}
 

@@ -293,7 +293,7 @@ def _is_compacting(state: ClusterState) -> bool:
     This reads the stored settings instead of the spec, because operator versions can generate different settings from
     the same spec.
     """
-    rendering = state.desired.renderings.get(state.desired.revision)
+    rendering = state.desired.renderings.get(state.desired.template_hash)
     return rendering is not None and bool(rendering.settings.get("auto-compaction-retention"))
 
 
@@ -315,7 +315,7 @@ def _compaction_blocker(state: ClusterState) -> str | None:
         return None
     if is_compaction_disabled(state.observed.cluster.spec):
         return _COMPACTION_REFUSAL
-    is_restarting = desired.target_revision != desired.revision
+    is_restarting = desired.target_hash != desired.template_hash
     if _is_compacting(state) or is_restarting:
         return None
     return (

@@ -12,7 +12,11 @@ from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
 from etcd_operator.controllers.cluster.state.desired.access import compaction_problems
 from etcd_operator.controllers.cluster.state.desired.cluster import compute_desired_cluster
 from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem
-from etcd_operator.controllers.cluster.state.desired.revision import find_spec_problems, pending_spec_paths, target_spec
+from etcd_operator.controllers.cluster.state.desired.rendering import (
+    find_spec_problems,
+    pending_spec_paths,
+    target_spec,
+)
 from etcd_operator.controllers.cluster.state.desired.upgrade import (
     adoption_problem,
     must_finish_upgrade,
@@ -112,7 +116,7 @@ def _version_problem(observed: Observation, desired: DesiredCluster) -> Problem 
     running = newest_assigned_spec(desired) if must_finish_upgrade(observed, desired, requested) else desired.spec
     if message := downgrade_problem(running.version, requested):
         return Problem(reason=Reason.DOWNGRADE_REJECTED, message=message)
-    if not desired.target_revision and (message := upgrade_problem(observed, running, requested)):
+    if not desired.target_hash and (message := upgrade_problem(observed, running, requested)):
         return Problem(reason=Reason.UPGRADE_REJECTED, message=message)
     return None
 

@@ -279,7 +279,7 @@ class Observation:
     #: Whether a pod is known to be saving or verifying a backup of this cluster.
     is_backup_running: bool = False
     refusals: Refusals = field(default_factory=dict)
-    #: The API server's dry-run rejections of the pod template, by spec revision. See `observe.template_check`.
+    #: The API server's dry-run rejections of the pod template, by template hash. See `observe.template_check`.
     template_rejections: Mapping[str, str] = field(default_factory=dict)
     #: Since when any member that should run has had no pod.
     pods_missing_since: datetime | None = None

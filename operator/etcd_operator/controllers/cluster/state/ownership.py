@@ -6,12 +6,12 @@ puts an object that does not provably belong to the cluster in `Objects.foreign`
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
-from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_LABEL, ORIGIN, REVISION, Names
+from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_LABEL, ORIGIN, TEMPLATE_HASH, Names
 from etcd_operator.core.kube.views import KubeObject
 
 CLAIM = "PersistentVolumeClaim"
 #: By kind, an annotation that only the operator writes. It identifies the object if someone has removed the labels.
-_PROOF_ANNOTATIONS = {CLAIM: CLUSTER_ID, "Pod": REVISION}
+_PROOF_ANNOTATIONS = {CLAIM: CLUSTER_ID, "Pod": TEMPLATE_HASH}
 
 
 def belongs_to_cluster(manifest: KubeObject, names: Names, cluster_uid: str) -> bool:

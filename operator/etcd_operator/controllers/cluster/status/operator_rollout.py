@@ -64,7 +64,7 @@ def evaluate_operator_rollout(
             Reason.ROLLOUT_FAILED,
             "The rollout of the operator upgrade has not completed, so no other cluster restarts automatically.",
             problem,
-            f"Fix the cause, roll back the operator, or set the annotation {SKIP_ROLLOUT} to {rollout.revision} to "
+            f"Fix the cause, roll back the operator, or set the annotation {SKIP_ROLLOUT} to {rollout.id} to "
             "continue without this cluster.",
         )
     message = "The pods are restarting to apply the operator upgrade."
@@ -131,11 +131,11 @@ def _check_start(
 
 
 def _is_approved(state: ClusterState, rollout: OperatorRollout) -> bool:
-    return state.observed.cluster.metadata.annotations.get(APPROVE_ROLLOUT) == rollout.revision
+    return state.observed.cluster.metadata.annotations.get(APPROVE_ROLLOUT) == rollout.id
 
 
 def _describe_approval(rollout: OperatorRollout) -> str:
-    return f"To start now, set the annotation {APPROVE_ROLLOUT} to {rollout.revision}."
+    return f"To start now, set the annotation {APPROVE_ROLLOUT} to {rollout.id}."
 
 
 def _describe_failure(

@@ -13,12 +13,12 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.resources.secrets import Side, rotate_annotation
 from etcd_operator.controllers.cluster.state.access_control import is_shared_root_trusted
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.revision import customized_paths
+from etcd_operator.controllers.cluster.state.desired.rendering import customized_paths
 from etcd_operator.controllers.cluster.state.desired.upgrade import newest_assigned_spec
 from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
 from etcd_operator.core.kube.conditions import ConditionState
-from etcd_operator.core.kube.names import CLUSTER_LABEL, KUBECTL_RESTARTED_AT, RESTART, REVISION, Manifest
+from etcd_operator.core.kube.names import CLUSTER_LABEL, KUBECTL_RESTARTED_AT, RESTART, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.pod_template import container_patch, selector_keys, spreading_selectors
 from etcd_operator.core.problem import sentences
 
@@ -185,7 +185,7 @@ def _ignored_storage_class(state: ClusterState) -> Iterator[str]:
 def _dropped_pod_fields(state: ClusterState) -> Iterator[str]:
     """Report pod fields that the API server accepted and then dropped, as it does if their feature gate is off."""
     live, desired = state.observed.stateful_set, state.desired
-    if live is None or live.template.annotations.get(REVISION) != desired.revision:
+    if live is None or live.template.annotations.get(TEMPLATE_HASH) != desired.template_hash:
         return
     for field, value in desired.spec.pod_template.spec.items():
         # The API server omits most zero values. False is the only useful value of hostUsers.

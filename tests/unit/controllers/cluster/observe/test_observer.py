@@ -35,7 +35,7 @@ class RacingApi:
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Manifest | None:
         if resource.kind == "Pod" and name in self.unlabelled:
-            return pod(name, labels={}, annotations={"externaletcd.io/revision": "r"}, ownerReferences=[])
+            return pod(name, labels={}, annotations={"externaletcd.io/template-hash": "r"}, ownerReferences=[])
         if resource.kind != "EtcdCluster":
             return None
         return {

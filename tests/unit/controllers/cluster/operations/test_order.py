@@ -425,7 +425,7 @@ def test_member_is_excluded_from_service_while_foreign() -> None:
 
 def test_members_restart_for_new_ca_only_when_leaderless_and_unready() -> None:
     old = {
-        "externaletcd.io/revision": make_desired().revision,
+        "externaletcd.io/template-hash": make_desired().template_hash,
         "externaletcd.io/peer-ca-digest": "old",
         "externaletcd.io/bootstrap-guard": make_desired().bootstrap_guard_marker("a-0"),
     }

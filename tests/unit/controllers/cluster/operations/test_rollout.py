@@ -125,10 +125,10 @@ def test_leader_restarts_last_after_leadership_transfer() -> None:
 
 def test_template_returns_to_known_good_revision_between_restarts() -> None:
     observed = simulate_restart(with_changed_option(), "a-1")
-    old = make_desired().revision
-    assert template(observed)[n.REVISION] != old
+    old = make_desired().template_hash
+    assert template(observed)[n.TEMPLATE_HASH] != old
     step = only_step(observed)
-    assert step.manifest["spec"]["template"]["metadata"]["annotations"][n.REVISION] == old
+    assert step.manifest["spec"]["template"]["metadata"]["annotations"][n.TEMPLATE_HASH] == old
 
 
 @pytest.mark.parametrize("why", ["unhealthy", "behind"])
@@ -228,7 +228,7 @@ def test_annotation_triggers_rolling_restart() -> None:
 def test_pod_with_mismatched_revision_is_recreated() -> None:
     observed = observation()
     before = observed.objects.pods["a-2"].annotations
-    observed = with_object(observed, "pods", pod("a-2", annotations={**before, n.REVISION: "other"}))
+    observed = with_object(observed, "pods", pod("a-2", annotations={**before, n.TEMPLATE_HASH: "other"}))
     step = only_step(observed)
     assert isinstance(step, Delete)
     assert step.name == "a-2"

@@ -120,7 +120,7 @@ def test_reverted_change_is_not_applied_to_template() -> None:
     assert only_step(observed).manifest["kind"] == "StatefulSet"
     observed = with_spec(observed, options={})
     template = only_step(observed).manifest["spec"]["template"]
-    assert template["metadata"]["annotations"][n.REVISION] == make_desired().revision
+    assert template["metadata"]["annotations"][n.TEMPLATE_HASH] == make_desired().template_hash
     step = only_step(sync_objects(observed))
     assert step.manifest["kind"] == "ConfigMap", "only the member's configuration file is reverted"
     assert "snapshot-count: 5000" not in step.manifest["data"]["a-1.yaml"]
@@ -201,6 +201,6 @@ def test_removing_restart_annotation_restarts_no_member() -> None:
     observed = observation()
     for kind, name in (("config_maps", "a-config"), ("stateful_sets", "a")):
         observed = with_record(observed, kind, name, restart="yesterday")
-    assert make_state(observed).desired.target_revision == make_desired().revision
+    assert make_state(observed).desired.target_hash == make_desired().template_hash
     assert not any(isinstance(step, Delete) for step in plan(make_state(observed)).steps)
     assert "restart" in record_fields(observed.objects.config_maps["a-config"].raw)

@@ -24,7 +24,7 @@ PROXY_UPGRADES = (upgrades.change_proxy_pod, upgrades.change_proxy_config)
 
 
 def started(observed: Observation, ago: timedelta = timedelta()) -> Observation:
-    rollout = OperatorRollout(revision="any", started_at=NOW - ago)
+    rollout = OperatorRollout(id="any", started_at=NOW - ago)
     status = observed.cluster.status.model_copy(update={"operator_rollout": rollout})
     return replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
 
@@ -59,7 +59,7 @@ def test_operator_change_is_reported_and_not_applied(
 def test_spec_change_with_the_same_rendering_restarts_nothing() -> None:
     observed = observation(options={"quotaBackendBytes": "1Gi"})
     state = make_state(with_spec(observed, options={"quotaBackendBytes": "1024Mi"}))
-    assert state.desired.target_revision == make_state(observed).desired.revision
+    assert state.desired.target_hash == make_state(observed).desired.template_hash
     assert not state.pending
 
 

@@ -69,7 +69,7 @@ def restart_with_new_uid(observed: Observation, member: str) -> Observation:
     observed = simulate_restart(observed, member)
     desired, response = make_state(observed).desired, observed.answers[member]
     assert response.status is not None
-    status = replace(response.status, version=desired.at_revision(desired.revision_of(member)).spec.version)
+    status = replace(response.status, version=desired.with_spec_of(desired.hash_of(member)).spec.version)
     observed = with_answer(observed, member, replace(response, status=status))
     return edited(observed, "pods", member, lambda manifest: manifest["metadata"].update(uid=uid))
 
@@ -135,7 +135,7 @@ def after_extra_restart() -> Observation:
 def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     observed = after_extra_restart()
     desired = make_state(observed).desired
-    assert desired.revisions[desired.target_revision].options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
+    assert desired.other_specs[desired.target_hash].options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
     assert desired.log_index == 100 + UPGRADE_SNAPSHOT_ENTRIES + 1
     step = only_step(observed)
     assert isinstance(step, FillLog)
@@ -176,7 +176,7 @@ def test_canceled_upgrade_restores_snapshot_count() -> None:
         simulate_rollout(with_versions(from_3_5(), "3.6.16", "3.6.0"), "3.6.16", "3.6.0"), version="3.6.16"
     )
     desired = make_state(observed).desired
-    assert desired.revisions[desired.target_revision].options.snapshot_count == 10000
+    assert desired.other_specs[desired.target_hash].options.snapshot_count == 10000
     assert plan_for(observed).steps
 
 
@@ -227,9 +227,9 @@ def test_no_member_joins_between_3_6_and_3_7_restarts() -> None:
 def test_target_revision_is_kept_while_a_member_is_down() -> None:
     observed = with_versions(from_3_5(), "3.6.16", "3.6.0")
     observed = sync_objects(restart_with_new_uid(observed, "a-1"))
-    target = make_state(observed).desired.target_revision
+    target = make_state(observed).desired.target_hash
     away = with_answer(observed, "a-1", no_response())
-    assert make_state(away).desired.target_revision == target != make_state(away).desired.revision
+    assert make_state(away).desired.target_hash == target != make_state(away).desired.template_hash
     assert "Waiting for a-1 to become ready" in (describe_rolling_restart(make_state(away)) or "")
 
 
@@ -268,10 +268,10 @@ def test_upgrade_cannot_be_reverted_once_all_members_run_it() -> None:
     problem = make_state(late).version_problem
     assert problem is not None
     assert "without consent. Set spec.version back to 3.7.3" in problem.message
-    assert make_state(late).desired.target_revision == make_state(late).desired.revision_of("a-0")
+    assert make_state(late).desired.target_hash == make_state(late).desired.hash_of("a-0")
     assert plan_for(late).steps == plan_for(with_spec(late, version="3.7.3")).steps
     last = late.answers["a-0"].status
     assert last is not None
     older = with_answer(late, "a-0", replace(late.answers["a-0"], status=replace(last, version="3.6.16")))
     assert make_state(older).version_problem is None
-    assert make_state(older).desired.target_revision == make_state(older).desired.revision
+    assert make_state(older).desired.target_hash == make_state(older).desired.template_hash

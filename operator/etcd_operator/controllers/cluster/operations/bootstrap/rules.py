@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import record_
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan, RecordBootstrap, Step
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import desired_for_new_bootstrap
-from etcd_operator.controllers.cluster.state.desired.revision import applied_spec_json, is_rendering_outdated
+from etcd_operator.controllers.cluster.state.desired.rendering import applied_spec_json, is_rendering_outdated
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.timestamps import timestamp

@@ -22,15 +22,15 @@ def with_checks(state: ClusterState, plan: Plan, checks: Iterable[Check]) -> Pla
     return replace(plan, checks=tuple(checks))
 
 
-def pod_checks(state: ClusterState, member: MemberState, revision: str = "") -> tuple[Check, ...]:
+def pod_checks(state: ClusterState, member: MemberState, template_hash: str = "") -> tuple[Check, ...]:
     """Return the checks for replacing a member's pod.
 
-    `revision` is the spec revision of the new pod, and defaults to the member's current revision. A member that is
-    known not to run needs no checks, because deleting its pod cannot reduce availability.
+    `template_hash` is the template hash of the new pod, and defaults to the member's current template hash. A member
+    that is known not to run needs no checks, because deleting its pod cannot reduce availability.
     """
     if member.pod is None or member.pod.is_terminating or member.cannot_run:
         return ()
-    desired = replace(state.desired, template_revision=revision or state.desired.revision_of(member.name))
+    desired = replace(state.desired, stateful_set_hash=template_hash or state.desired.hash_of(member.name))
     return CheckDeletion(old=member.pod.raw), CheckReplacement(
         old=member.pod.raw, new=member_pod(desired, member.pod.raw)
     )

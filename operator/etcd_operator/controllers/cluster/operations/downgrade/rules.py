@@ -67,7 +67,7 @@ def _enabled_version(state: ClusterState) -> str | None:
 def _awaited_version(state: ClusterState) -> str | None:
     """Return the version of a valid downgrade whose rolling restart waits for etcd, or `None` if there is none."""
     desired = state.desired
-    return requested_downgrade(state.observed, desired) if desired.target_revision == desired.revision else None
+    return requested_downgrade(state.observed, desired) if desired.target_hash == desired.template_hash else None
 
 
 def describe_downgrade_preparation(state: ClusterState) -> str | None:

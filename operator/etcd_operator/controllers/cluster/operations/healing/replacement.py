@@ -74,9 +74,9 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
                 f"Member {member.name} has not recovered from its restart within spec.healing.replaceAfter "
                 f"({grace_period}). {member.unhealthy_message}"
             )
-        revision = desired.revision_of(member.name)
-        if desired.template_revision != revision:
-            if revision != desired.target_revision or desired.member_record(member.name).is_outdated_pod(member.pod):
+        template_hash = desired.hash_of(member.name)
+        if desired.stateful_set_hash != template_hash:
+            if template_hash != desired.target_hash or desired.member_record(member.name).is_outdated_pod(member.pod):
                 # The StatefulSet's pod template is set for another member, which has no pod. Other rules handle that.
                 continue
             return update_member_config(desired, member, reason)

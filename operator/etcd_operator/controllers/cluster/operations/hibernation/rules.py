@@ -116,7 +116,7 @@ def _describe_wait(blocker: Blocker) -> str:
 
 def _members_of_halted_rollout(state: ClusterState) -> tuple[str, ...]:
     desired = state.desired
-    return tuple(member for member in desired.members if desired.revision_of(member) != desired.revision)
+    return tuple(member for member in desired.members if desired.hash_of(member) != desired.template_hash)
 
 
 def _blocked(*messages: str) -> Problem:

@@ -336,12 +336,12 @@ def _waits_for_restart(state: ClusterState) -> bool:
 
 
 def _is_restart_in_progress(state: ClusterState) -> bool:
-    """Whether a rolling restart is unfinished. A member that joined now would run the previous revision."""
+    """Whether a rolling restart is unfinished. A member that joined now would run the previous spec."""
     desired, pods = state.desired, state.observed.objects.pods
     if irreplaceable_members(state):
         return False  # The restart is waiting for other members to join.
     return desired.is_rolling_out or any(
-        desired.revision_of(member) != desired.revision
+        desired.hash_of(member) != desired.template_hash
         or desired.member_record(member).is_outdated_pod(pods.get(member))
         for member in desired.members
     )
@@ -406,7 +406,7 @@ def describe_membership_change(state: ClusterState) -> str | None:
     if missing_members(state) and lacks_voters_to_add_member(state):
         parts.append("Waiting until more voters are healthy.")
     elif missing_members(state) and _waits_for_restart(state):
-        suffix = "" if state.desired.target_revision else " The restart continues when the spec is corrected."
+        suffix = "" if state.desired.target_hash else " The restart continues when the spec is corrected."
         parts.append(f"Waiting until the members have restarted.{suffix}")
     elif missing_members(state) and (unmanaged := _unmanaged_members(state)):
         parts.append(f"Waiting for the removal of {', '.join(unmanaged)}, which the operator did not add to etcd.")

@@ -32,13 +32,13 @@ def recovery_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Man
     Readiness proves success: a single member answers a linearizable read only if there is no other voter.
     """
     names, member = desired.names, recovery.member
-    member_desired = replace(desired, template_revision=desired.revision_of(member))
+    member_desired = replace(desired, stateful_set_hash=desired.hash_of(member))
     spec = dict(stateful_set(member_desired)["spec"]["template"]["spec"])
     directory = names.data_directory(desired.member_record(member).directory_id)
     commit = volume_agent_container(member_desired, "commit", image, ["commit", directory], SMALL_LIMITS)
     etcd = next(container for container in spec["containers"] if container["name"] == "etcd")
     probe = merge(etcd["readinessProbe"], {"httpGet": {"path": STANDALONE_READINESS_PATH}})
-    version = desired.at_revision(desired.revision_of(member)).spec.version
+    version = desired.with_spec_of(desired.hash_of(member)).spec.version
     command = etcd_command(version, f"--config-file={CONFIG_LOOKUP_PATH}/{RECOVERY_FILE}")
     etcd = {**etcd, "command": command, "readinessProbe": probe}
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": names.claim(member)}}
@@ -52,7 +52,7 @@ def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifes
     Clients may have seen revisions that this member never received, so the recovered data must start above them.
     """
     member = recovery.member
-    spec_revision = desired.revision_of(member)
+    template_hash = desired.hash_of(member)
     copy = Restore(
         id="",
         request_hash="",
@@ -63,8 +63,8 @@ def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifes
         members=(member,),
         revision_bump=recovery.revision_bump,
     )
-    member_desired = replace(desired, template_revision=spec_revision)
-    containers = copy_containers(member_desired, copy, desired.at_revision(spec_revision).spec, member, image)
+    member_desired = replace(desired, stateful_set_hash=template_hash)
+    containers = copy_containers(member_desired, copy, desired.with_spec_of(template_hash).spec, member, image)
     return _pod(desired, member, recovery.directory_id, volume_pod_spec(member_desired, member), containers)
 
 

@@ -123,14 +123,14 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
     """Return the restored cluster. etcdutl derived its cluster and member IDs from the names, addresses and token."""
     desired, now = state.desired, timestamp(state.observed.at)
     new = replace(desired, bootstrap_id=restore.directory_id, members=restore.members)
-    spec_revision = _common_spec_revision(desired)
+    template_hash = _common_template_hash(desired)
     member_records = {
         member: MemberRecord(
-            directory_id=restore.directory_id, member_id=new.initial_member_id(member), revision=spec_revision
+            directory_id=restore.directory_id, member_id=new.initial_member_id(member), template_hash=template_hash
         )
         for member in restore.members
     }
-    spec = desired.at_revision(spec_revision).spec
+    spec = desired.with_spec_of(template_hash).spec
     restored = Restored(
         id=restore.id,
         phase="Switching",
@@ -191,17 +191,17 @@ def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
     return entries
 
 
-def _common_spec_revision(desired: DesiredCluster) -> str:
-    """Return the spec revision that all members run or were about to run. "" means the applied revision.
+def _common_template_hash(desired: DesiredCluster) -> str:
+    """Return the template hash that all members run or were about to run. "" means the applied spec.
 
-    At the end of an upgrade, this is the new revision. etcd may have raised its cluster version, and then an older
-    version cannot read the retained data. During a downgrade, this is the applied revision, because the backup may
+    At the end of an upgrade, this is the new spec. etcd may have raised its cluster version, and then an older
+    version cannot read the retained data. During a downgrade, this is the applied spec, because the backup may
     need the newer etcd version. The downgrade then starts over.
     """
     if has_downgraded_member(desired):
         return ""
-    revisions = {desired.member_record(member).revision for member in desired.members}
-    return revisions.pop() if len(revisions) == 1 else ""
+    hashes = {desired.member_record(member).template_hash for member in desired.members}
+    return hashes.pop() if len(hashes) == 1 else ""
 
 
 def _start_restored_members(state: ClusterState, restored: Restored) -> Plan:

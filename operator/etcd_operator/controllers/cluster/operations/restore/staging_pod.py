@@ -107,7 +107,7 @@ def copy_containers(
         source_spec: Provides the etcd version and image that read the source directory.
         image: The agent image.
     """
-    previous = replace(desired, spec=source_spec, template_revision="")
+    previous = replace(desired, spec=source_spec, stateful_set_hash="")
     tls = f"{_staging_directory(desired, restore.directory_id)}/tls"
     save = [
         "etcdctl",

@@ -23,7 +23,7 @@ from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_f
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
 from etcd_operator.controllers.cluster.state.desired.downgrade import member_downgrade_blocker, requested_downgrade
-from etcd_operator.controllers.cluster.state.desired.revision import is_rendering_outdated
+from etcd_operator.controllers.cluster.state.desired.rendering import is_rendering_outdated
 from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.problem import sentences
@@ -35,7 +35,7 @@ SECRET_MOUNT_TIMEOUT = timedelta(minutes=2)
 def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
     """Return the members whose configuration file or pod is outdated.
 
-    Without a target revision, no configuration file counts as outdated, but outdated pods are still replaced.
+    Without a target hash, no configuration file counts as outdated, but outdated pods are still replaced.
     """
     desired = state.desired
     if not desired.bootstrapped:
@@ -43,7 +43,7 @@ def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
     return tuple(
         member
         for member in state.membership.members
-        if (desired.target_revision and desired.revision_of(member.name) != desired.target_revision)
+        if (desired.target_hash and desired.hash_of(member.name) != desired.target_hash)
         or (member.active_pod and is_outdated(desired, member.name, member.active_pod))
         or _missed_new_ca(state, member)
     )
@@ -76,7 +76,7 @@ def restart_next_member(state: ClusterState) -> Plan | None:
     plan = _next_restart_step(state, member)
     if plan is None:
         return None
-    return with_checks(state, plan, pod_checks(state, member, state.desired.target_revision))
+    return with_checks(state, plan, pod_checks(state, member, state.desired.target_hash))
 
 
 def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
@@ -88,7 +88,7 @@ def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
         return plan_member_removal(state, member, (), stop_reason)  # The data is lost with the pod.
     if member is members.leader and members.voter_count > 1 and member.healthy:
         return move_leader(state, member, (member,), preparation_reason)
-    lacks_target = desired.target_revision and desired.revision_of(member.name) != desired.target_revision
+    lacks_target = desired.target_hash and desired.hash_of(member.name) != desired.target_hash
     if lacks_target and not member_downgrade_blocker(state.observed, desired, member.name):
         return update_member_config(desired, member, preparation_reason)
     return Plan.of(Delete.of(member.active_pod, stop_reason, drain_first=True)) if member.active_pod else None
@@ -106,7 +106,7 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
     order = sorted(
         pending_members,
         key=lambda member: (
-            desired.revision_of(member.name) != desired.target_revision,  # Finish a started restart first.
+            desired.hash_of(member.name) != desired.target_hash,  # Finish a started restart first.
             not member.cannot_run,
             member is leader,
             desired.names.ordinal(member.name) or 0,
@@ -137,7 +137,7 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
         return _unproven_spec_blocker(state, member)
     if member.is_in_maintenance:
         return member.unhealthy_message
-    if state.version_mismatch and state.desired.revision_of(member.name) != state.desired.target_revision:
+    if state.version_mismatch and state.desired.hash_of(member.name) != state.desired.target_hash:
         return state.version_mismatch
     gate_blocker = find_blocker(state, action, exempt=member)
     return gate_blocker.message if gate_blocker else None
@@ -145,10 +145,10 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
 
 def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str | None:
     desired = state.desired
-    if desired.target_revision == desired.revision:
+    if desired.target_hash == desired.template_hash:
         return None
     for other in state.membership.members:
-        has_target = desired.revision_of(other.name) == desired.target_revision
+        has_target = desired.hash_of(other.name) == desired.target_hash
         if other is not member and has_target and other.report is None and not _waits_for_quorum(state, other):
             return other.unhealthy_message
     return None
@@ -164,12 +164,12 @@ def _waits_for_quorum(state: ClusterState, member: MemberState) -> bool:
 
 
 def update_member_config(desired: DesiredCluster, member: MemberState, reason: str) -> Plan:
-    """Update the member's file to the target revision, and mark its pod as outdated.
+    """Update the member's file to the target hash, and mark its pod as outdated.
 
     A later reconcile updates the pod template.
     """
     pod = member.pod.uid if member.pod else ""
-    member_record = replace(desired.member_record(member.name), revision=desired.target_revision, outdated_pod=pod)
+    member_record = replace(desired.member_record(member.name), template_hash=desired.target_hash, outdated_pod=pod)
     return record_desired_state(desired.with_member_records({member.name: member_record}), reason)
 
 
@@ -214,9 +214,9 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
     after `status.restartStartedAt`.
     """
     desired, member_record = state.desired, state.desired.member_record(member.name)
-    if desired.target_revision != desired.revision:
+    if desired.target_hash != desired.template_hash:
         return False
-    if desired.revision_of(member.name) != desired.revision:
+    if desired.hash_of(member.name) != desired.template_hash:
         return True
     if member_record.is_outdated_pod(member.pod):
         return True
@@ -269,7 +269,7 @@ def is_restarting(state: ClusterState, member: MemberState) -> bool:
 def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:
     """Whether the member has not recovered since it got a new spec or CA bundle. The update may be at fault."""
     desired = state.desired
-    has_new_spec = desired.is_rolling_out and desired.revision_of(member.name) == desired.target_revision
+    has_new_spec = desired.is_rolling_out and desired.hash_of(member.name) == desired.target_hash
     return not _has_recovered(member) and (has_new_spec or _was_restarted_for_rotation(state, member))
 
 

@@ -14,10 +14,10 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import record_
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.resources.records import RevertedRollout
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.cluster import requested_revision
+from etcd_operator.controllers.cluster.state.desired.cluster import requested_hash
 from etcd_operator.controllers.cluster.state.desired.upgrade import must_finish_upgrade
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod_creation
-from etcd_operator.core.kube.names import RESTART, REVISION
+from etcd_operator.core.kube.names import RESTART, TEMPLATE_HASH
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem
 
 #: A full quota rejects the new pod until the quota controller has noticed the deletion, so one failure is not enough.
@@ -30,14 +30,14 @@ def awaited_pods(state: ClusterState) -> list[str]:
     stateful_set = state.observed.stateful_set
     if stateful_set is None or stateful_set.is_terminating:
         return []
-    revision = stateful_set.template.annotations.get(REVISION)
-    if revision == desired.revision:
+    template_hash = stateful_set.template.annotations.get(TEMPLATE_HASH)
+    if template_hash == desired.template_hash:
         return []
     return [
         name
         for name in desired.names.members(stateful_set.replicas)
         if name not in state.observed.objects.pods
-        and desired.revision_of(name) == revision
+        and desired.hash_of(name) == template_hash
         and not state.observed.is_claim_terminating(name)
     ]
 
@@ -51,8 +51,8 @@ def revert_rejected_rollout(state: ClusterState) -> Plan | None:
     cause = f"Pod {overdue[0]} was not created within {POD_CREATION_TIMEOUT.seconds} s"
     if rejection := diagnose_pod_creation(state.observed.warning_events):
         cause += f" ({shorten(rejection.message, MAX_CAUSE_CHARACTERS)})"
-    member_records = {name: replace(desired.member_record(name), revision="") for name in overdue}
-    rollout = RevertedRollout(revision=requested_revision(state.observed, desired), cause=cause)
+    member_records = {name: replace(desired.member_record(name), template_hash="") for name in overdue}
+    rollout = RevertedRollout(template_hash=requested_hash(state.observed, desired), cause=cause)
     reverted = replace(desired.with_member_records(member_records), reverted=rollout)
     return record_desired_state(reverted, f"Returning {', '.join(overdue)} to the last working pod template. {cause}.")
 

@@ -1,8 +1,8 @@
 """Computes the `DesiredCluster`: the spec that the members run, and the spec that a rolling restart moves them to.
 
 The applied spec, which the members run, is read from the record on the ConfigMap and the StatefulSet. An edit of the
-user's spec that needs a restart becomes the target revision. A revision is a hash that identifies a pod template and
-etcd settings (see `state.desired.revision`). The rolling restart assigns the target revision to one member at a time.
+user's spec that needs a restart becomes the target hash. A template hash is a hash that identifies a pod template and
+etcd settings (see `state.desired.rendering`). The rolling restart assigns the target hash to one member at a time.
 """
 
 from dataclasses import replace
@@ -22,14 +22,14 @@ from etcd_operator.controllers.cluster.state.desired.downgrade import (
     with_downgraded_log_version,
 )
 from etcd_operator.controllers.cluster.state.desired.operator_rollout import is_operator_rollout_started
-from etcd_operator.controllers.cluster.state.desired.revision import (
+from etcd_operator.controllers.cluster.state.desired.rendering import (
     applied_spec_json,
     find_spec_problems,
+    hash_rendering,
     is_rendering_outdated,
     render,
-    revision_of,
     target_spec,
-    with_initial_revision,
+    with_initial_hash,
 )
 from etcd_operator.controllers.cluster.state.desired.upgrade import (
     has_saved_snapshots,
@@ -56,7 +56,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     volume_records,
 )
 from etcd_operator.controllers.cluster.state.records.members import compute_member_records
-from etcd_operator.core.kube.names import RESTART, REVISION, Manifest
+from etcd_operator.core.kube.names import RESTART, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
 
@@ -80,7 +80,7 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     else:
         spec, bootstrap_id = observed.cluster.spec, observed.fresh_directory_id
     restart = cluster_record.restart if cluster_record else _restart_annotation(observed)
-    revision = cluster_record.revision if cluster_record else ""
+    template_hash = cluster_record.template_hash if cluster_record else ""
     recovery, restore, restored = recorded_operations(observed)
     hibernation = cluster_record.hibernation if cluster_record else _initial_hibernation(observed)
     base = DesiredCluster(
@@ -88,10 +88,10 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
         uid=observed.cluster.metadata.uid,
         spec=_with_live_fields(observed, spec, bootstrapped=bool(evidence.cluster_id)),
         applied_spec=applied_spec_json(spec),
-        revision=revision,
-        template_revision=revision,
-        target_revision=revision,
-        revisions=cluster_record.specs_by_revision if cluster_record else {},
+        template_hash=template_hash,
+        stateful_set_hash=template_hash,
+        target_hash=template_hash,
+        other_specs=cluster_record.specs_by_hash if cluster_record else {},
         renderings=cluster_record.renderings if cluster_record else {},
         restart=restart,
         log_version=cluster_record.log_version if cluster_record else log_version_of_adopted(evidence, spec.version),
@@ -116,14 +116,14 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
         peer_ca_digest=_ca_digest(observed, observed.names.peer_certificate),
         client_ca_digest=_ca_digest(observed, observed.names.server_certificate),
     )
-    if not revision:
-        base = with_initial_revision(base)
+    if not template_hash:
+        base = with_initial_hash(base)
     if not evidence.cluster_id:
         return base
     member_records = compute_member_records(observed, base, records)
     desired = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
     desired = _with_rollout_target(observed, with_downgraded_log_version(observed, desired))
-    return replace(desired, template_revision=_template_revision(observed, desired))
+    return replace(desired, stateful_set_hash=_stateful_set_hash(observed, desired))
 
 
 def _initial_hibernation(observed: Observation) -> Hibernation | None:
@@ -147,7 +147,7 @@ def _has_resume_expired(observed: Observation, hibernation: Hibernation | None) 
 
 
 def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
-    """Set the target revision, and make it the applied revision once all members run it.
+    """Set the target hash, and make it the applied hash once all members run it.
 
     An invalid spec or unsupported version change clears the target, so no member changes until the spec is corrected.
     An upgrade that can no longer be reverted is completed first.
@@ -169,15 +169,15 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
         or downgrade_problem(desired.spec.version, next_spec)
         or compaction_problems(observed)
     ):
-        return replace(desired, target_revision="")
+        return replace(desired, target_hash="")
     rendering = render(desired, next_spec)
-    target = revision_of(rendering, restart)
+    target = hash_rendering(rendering, restart)
     reverted = next((record.reverted for record in stored_records(observed)), None)
-    if reverted is not None and reverted.revision == target:
-        return replace(desired, target_revision="", reverted=reverted)
-    is_in_progress = any(desired.revision_of(member) == target for member in desired.members)
+    if reverted is not None and reverted.template_hash == target:
+        return replace(desired, target_hash="", reverted=reverted)
+    is_in_progress = any(desired.hash_of(member) == target for member in desired.members)
     if not is_in_progress and upgrade_problem(observed, desired.spec, next_spec):
-        return replace(desired, target_revision="")
+        return replace(desired, target_hash="")
     is_older = is_downgrade(desired.spec.version, next_spec.version)
     if is_older and not can_target_older_version(observed, desired, next_spec.version):
         return desired
@@ -185,14 +185,14 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     needs_snapshots = needs_snapshot_restart(desired, next_spec)
     if needs_snapshots:
         rendering = render(desired, with_frequent_snapshots(desired.spec))
-        target = revision_of(rendering, f"{restart}, before {next_spec.version}")
-        has_started = any(desired.revision_of(member) == target for member in desired.members)
+        target = hash_rendering(rendering, f"{restart}, before {next_spec.version}")
+        has_started = any(desired.hash_of(member) == target for member in desired.members)
         if not has_started and not is_storage_version_current(observed, desired):
             return desired
         next_spec, restart, log_version = with_frequent_snapshots(desired.spec), desired.restart, ""
     desired = replace(desired, renderings={**desired.renderings, target: rendering})
     all_updated = all(
-        desired.revision_of(member) == target and _is_current(observed, desired, member) for member in desired.members
+        desired.hash_of(member) == target and _is_current(observed, desired, member) for member in desired.members
     )
     if all_updated and needs_snapshots and not has_saved_snapshots(observed, desired, index):
         desired = replace(desired, log_index=index or snapshot_target_index(observed, desired))
@@ -201,8 +201,8 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
             desired,
             spec=next_spec,
             applied_spec=applied_spec_json(next_spec),
-            revision=target,
-            target_revision=target,
+            template_hash=target,
+            target_hash=target,
             restart=restart,
             log_version=log_version,
         )
@@ -212,77 +212,77 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
             return _with_rollout_target(observed, updated_cluster)
         return updated_cluster
     if target in observed.template_rejections:
-        return _without_rejected_revision(desired, target)
-    desired = replace(desired, revisions={**desired.revisions, target: next_spec}, target_revision=target)
+        return _without_rejected_hash(desired, target)
+    desired = replace(desired, other_specs={**desired.other_specs, target: next_spec}, target_hash=target)
     return _with_joiners_on_target(observed, desired) if desired.in_memory else desired
 
 
-def requested_revision(observed: Observation, desired: DesiredCluster) -> str:
-    """Return the revision of the user's current spec and restart annotation, or "" if the spec is invalid."""
+def requested_hash(observed: Observation, desired: DesiredCluster) -> str:
+    """Return the template hash of the user's current spec and restart annotation, or "" if the spec is invalid."""
     spec = target_spec(observed.cluster.spec, desired.spec)
     if find_spec_problems(spec):
         return ""
-    return revision_of(render(desired, spec), _restart_annotation(observed) or desired.restart)
+    return hash_rendering(render(desired, spec), _restart_annotation(observed) or desired.restart)
 
 
-def _without_rejected_revision(desired: DesiredCluster, rejected_revision: str) -> DesiredCluster:
-    """Clear the target, and return the members that were assigned the rejected revision to the applied spec."""
+def _without_rejected_hash(desired: DesiredCluster, rejected_hash: str) -> DesiredCluster:
+    """Clear the target, and return the members that were assigned the rejected template hash to the applied spec."""
     records = {
-        name: replace(record, revision="") if record.revision == rejected_revision else record
+        name: replace(record, template_hash="") if record.template_hash == rejected_hash else record
         for name, record in desired.member_records.items()
     }
-    return replace(desired, member_records=records, target_revision="")
+    return replace(desired, member_records=records, target_hash="")
 
 
 def _with_joiners_on_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
-    """Assign the target revision to joining members. With in-memory storage, a member restarts by being replaced.
+    """Assign the target hash to joining members. With in-memory storage, a member restarts by being replaced.
 
-    Once a member has the target revision, further members get it only if a member with that revision responds. The
-    exception is that all other members have the target revision. A joining member then needs it too, because etcd may
+    Once a member has the target hash, further members get it only if a member with that template hash responds. The
+    exception is that all other members have the target hash. A joining member then needs it too, because etcd may
     have raised the cluster version.
     """
-    target = desired.target_revision
+    target = desired.target_hash
     new_records = {
-        name: record for name, record in desired.member_records.items() if record.joining and not record.revision
+        name: record for name, record in desired.member_records.items() if record.joining and not record.template_hash
     }
     others = [member for member in desired.members if member not in new_records]
-    updated_members = [member for member in others if desired.revision_of(member) == target]
+    updated_members = [member for member in others if desired.hash_of(member) == target]
     target_responds = any((answer := observed.answers.get(member)) and answer.status for member in updated_members)
     if updated_members and updated_members != others and not target_responds:
         return desired
-    joiners = {name: replace(record, revision=target) for name, record in new_records.items()}
+    joiners = {name: replace(record, template_hash=target) for name, record in new_records.items()}
     return desired.with_member_records(joiners)
 
 
-def _template_revision(observed: Observation, desired: DesiredCluster) -> str:
-    """Choose the pod template's revision: that of the member that needs a new pod, otherwise the applied one.
+def _stateful_set_hash(observed: Observation, desired: DesiredCluster) -> str:
+    """Choose the StatefulSet's template hash: that of the member that needs a new pod, otherwise the applied one.
 
     A pod that is recreated for another reason during a rollout therefore uses a spec that is known to work. While a
-    target is set, only the target or the applied revision is chosen, because the API server might never accept a
-    revision that the user has since replaced. Without a target, every member keeps its revision.
+    target is set, only the target or the applied hash is chosen, because the API server might never accept a
+    template hash that the user has since replaced. Without a target, every member keeps its template hash.
     """
     pods = {member: observed.objects.pods.get(member) for member in desired.members}
-    others = {desired.target_revision} if desired.target_revision else desired.revisions.keys()
-    usable = {desired.revision, *others}
+    others = {desired.target_hash} if desired.target_hash else desired.other_specs.keys()
+    usable = {desired.template_hash, *others}
     for member, pod in pods.items():
         if pod is None or pod.is_terminating:
-            return desired.revision_of(member) if desired.revision_of(member) in usable else desired.revision
+            return desired.hash_of(member) if desired.hash_of(member) in usable else desired.template_hash
     for member, pod in pods.items():
-        if pod is not None and is_outdated(desired, member, pod) and desired.revision_of(member) in usable:
-            return desired.revision_of(member)
-    return desired.revision
+        if pod is not None and is_outdated(desired, member, pod) and desired.hash_of(member) in usable:
+            return desired.hash_of(member)
+    return desired.template_hash
 
 
 def is_outdated(desired: DesiredCluster, member: str, pod: Pod) -> bool:
     """Whether the member needs a new pod.
 
-    This is the case if the pod has the wrong revision, or started before a change of its configuration file or a CA
-    bundle, or may still serve the watches of a client that has lost access.
+    This is the case if the pod has the wrong template hash, or started before a change of its configuration file or a
+    CA bundle, or may still serve the watches of a client that has lost access.
     """
-    pod_revision = pod.annotations.get(REVISION, desired.revision_of(member))  # A webhook may remove the annotation.
+    pod_hash = pod.annotations.get(TEMPLATE_HASH, desired.hash_of(member))  # A webhook may remove the annotation.
     return (
         desired.member_record(member).is_outdated_pod(pod)
-        or pod_revision != desired.revision_of(member)
+        or pod_hash != desired.hash_of(member)
         or bool(sides_to_restart_for(desired, pod))
         or desired.may_serve_revoked_watches(pod.uid)
     )
@@ -326,7 +326,7 @@ def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
         operator_namespace=observed.operator_namespace,
         metrics_namespaces=observed.metrics_namespaces,
     )
-    return with_initial_revision(desired)
+    return with_initial_hash(desired)
 
 
 def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, bootstrapped: bool) -> EtcdClusterSpec:

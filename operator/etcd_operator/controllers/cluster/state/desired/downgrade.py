@@ -83,8 +83,8 @@ def can_target_older_version(observed: Observation, desired: DesiredCluster, ver
 
 
 def member_downgrade_blocker(observed: Observation, desired: DesiredCluster, member: str) -> str | None:
-    """Return why the member cannot be assigned the target revision yet, or `None` if it can."""
-    version = desired.at_revision(desired.target_revision).spec.version
+    """Return why the member cannot be assigned the target hash yet, or `None` if it can."""
+    version = desired.with_spec_of(desired.target_hash).spec.version
     if not is_downgrade(desired.spec.version, version) or not is_downgrade(_assigned_version(desired, member), version):
         return None
     if desired.is_restoring:  # The backup may be too new for the older version.
@@ -111,4 +111,4 @@ def _reports(observed: Observation, desired: DesiredCluster) -> list[MemberRepor
 
 
 def _assigned_version(desired: DesiredCluster, member: str) -> str:
-    return desired.revisions.get(desired.revision_of(member), desired.spec).version
+    return desired.other_specs.get(desired.hash_of(member), desired.spec).version

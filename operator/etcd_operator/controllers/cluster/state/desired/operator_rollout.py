@@ -22,18 +22,18 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_deployment,
     proxy_template_problems,
 )
-from etcd_operator.controllers.cluster.state.desired.revision import (
+from etcd_operator.controllers.cluster.state.desired.rendering import (
+    hash_rendering,
     is_rendering_outdated,
     render,
     rendering_changes,
-    revision_of,
 )
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import merge
-from etcd_operator.core.kube.names import CONFIG_DIGEST, PROXY_REVISION, PROXY_SOURCE, SKIP_ROLLOUT, Manifest
+from etcd_operator.core.kube.names import CONFIG_DIGEST, PROXY_HASH, PROXY_SOURCE, SKIP_ROLLOUT, Manifest
 
-#: Keeps the credentials out of the proxy revision.
+#: Keeps the credentials out of the proxy hash.
 _NO_LOGIN = Login("", "")
 
 
@@ -44,7 +44,7 @@ def is_operator_rollout_started(cluster: EtcdCluster) -> bool:
 
 
 def is_skipped(cluster: EtcdCluster, rollout: OperatorRollout) -> bool:
-    return cluster.metadata.annotations.get(SKIP_ROLLOUT) == rollout.revision
+    return cluster.metadata.annotations.get(SKIP_ROLLOUT) == rollout.id
 
 
 def find_operator_rollout(observed: Observation, desired: DesiredCluster) -> OperatorRollout | None:
@@ -53,9 +53,9 @@ def find_operator_rollout(observed: Observation, desired: DesiredCluster) -> Ope
         return None
     proxy_changes = ("proxy",) if _has_outdated_proxies(observed, desired) else ()
     if is_rendering_outdated(desired):
-        revision = revision_of(render(desired, desired.spec), desired.restart)
-        return OperatorRollout(revision=revision, changes=(*rendering_changes(desired), *proxy_changes))
-    return OperatorRollout(revision=_proxy_revision(desired), changes=proxy_changes) if proxy_changes else None
+        template_hash = hash_rendering(render(desired, desired.spec), desired.restart)
+        return OperatorRollout(id=template_hash, changes=(*rendering_changes(desired), *proxy_changes))
+    return OperatorRollout(id=_proxy_hash(desired), changes=proxy_changes) if proxy_changes else None
 
 
 def must_keep_proxy_templates(observed: Observation, desired: DesiredCluster) -> bool:
@@ -73,7 +73,7 @@ def proxy_config_map_with_source(desired: DesiredCluster) -> Manifest | None:
     spec = desired.spec.model_copy(update={"object_metadata": desired.object_metadata})
     # The proxies discover the members, so scaling does not have to update the annotation.
     source = spec.model_dump_json(by_alias=True, exclude_none=True, exclude={"members"})
-    annotations = {PROXY_SOURCE: source, PROXY_REVISION: _proxy_revision(desired)}
+    annotations = {PROXY_SOURCE: source, PROXY_HASH: _proxy_hash(desired)}
     return {**config, "metadata": merge(config["metadata"], {"annotations": annotations})}
 
 
@@ -95,8 +95,8 @@ def _has_outdated_proxies(observed: Observation, desired: DesiredCluster) -> boo
         return False
     if desired.is_shut_down:
         return False  # The Deployment is about to be deleted.
-    revision = _proxy_revision(desired)
-    if config.annotations.get(PROXY_REVISION) == revision or deployment.replicas != desired.proxy.replicas:
+    template_hash = _proxy_hash(desired)
+    if config.annotations.get(PROXY_HASH) == template_hash or deployment.replicas != desired.proxy.replicas:
         return False
     if deployment.template.annotations.get(CONFIG_DIGEST) != config_digest(config.raw, proxy_login(observed)):
         return False
@@ -106,10 +106,10 @@ def _has_outdated_proxies(observed: Observation, desired: DesiredCluster) -> boo
         return False
     if previous_spec.object_metadata.common != desired.object_metadata.common:
         return False
-    return _proxy_revision(replace(desired, spec=previous_spec)) == revision
+    return _proxy_hash(replace(desired, spec=previous_spec)) == template_hash
 
 
-def _proxy_revision(desired: DesiredCluster) -> str:
+def _proxy_hash(desired: DesiredCluster) -> str:
     """Return a short hash of the Deployment's spec, which includes the digest of the HAProxy configuration."""
     deployment = proxy_deployment(desired, _NO_LOGIN)
     return digest(deployment["spec"])[:10] if deployment else ""

@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import BootstrapProof
 from etcd_operator.core.etcd.options import minor_number, version_number
-from etcd_operator.core.kube.names import REVISION
+from etcd_operator.core.kube.names import TEMPLATE_HASH
 
 #: etcd 3.5 writes a v2 store request to the log on every start, to publish the member. etcd 3.7 panics when it replays
 #: one (MustUnmarshalMessage in Apply, server/etcdserver/apply/apply.go; observed). Entries before the last snapshot are
@@ -134,12 +134,12 @@ def version_mismatch(observed: Observation, desired: DesiredCluster) -> str | No
 
     An image with another minor version does not start (see `etcd_command`), so this finds other patch releases.
     """
-    spec = desired.at_revision(desired.target_revision).spec
+    spec = desired.with_spec_of(desired.target_hash).spec
     for member in desired.members:
         pod, answer = observed.objects.pods.get(member), observed.answers.get(member)
         if pod is None or answer is None or answer.status is None:
             continue
-        has_target = pod.annotations.get(REVISION) == desired.target_revision
+        has_target = pod.annotations.get(TEMPLATE_HASH) == desired.target_hash
         if has_target and version_number(answer.status.version) != version_number(spec.version):
             return (
                 f"Member {member} runs etcd {answer.status.version} from image {spec.image.reference(spec.version)}, "
@@ -161,7 +161,7 @@ def adoption_problem(requested: EtcdClusterSpec, adopted: EtcdClusterSpec) -> st
 
 def newest_assigned_spec(desired: DesiredCluster) -> EtcdClusterSpec:
     """Return the spec with the newest etcd version among the applied spec and those assigned to members."""
-    specs = [desired.at_revision(desired.revision_of(member)).spec for member in desired.members]
+    specs = [desired.with_spec_of(desired.hash_of(member)).spec for member in desired.members]
     return max((desired.spec, *specs), key=lambda spec: version_number(spec.version))
 
 

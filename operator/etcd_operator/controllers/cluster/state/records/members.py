@@ -147,4 +147,4 @@ def _with_rollout_progress(record: MemberRecord, recorded: MemberRecord | None) 
     """Carry over the stored rollout progress, unless a new member has taken this name."""
     if recorded is None or (recorded.member_id and recorded.member_id != record.member_id):
         return record
-    return replace(record, revision=recorded.revision, outdated_pod=recorded.outdated_pod)
+    return replace(record, template_hash=recorded.template_hash, outdated_pod=recorded.outdated_pod)

@@ -362,7 +362,7 @@ def hung_after_restart(*, replace_after: str = "5m", members: int = 3, **how: An
     observed = simulate_restart(with_spec(observation(members=members), options=OPTIONS), "a-1")
     observed = with_spec(observed, healing={"replaceAfter": replace_after})
     state = make_state(observed)
-    assert state.desired.revision_of("a-1") == state.desired.target_revision != state.desired.revision
+    assert state.desired.hash_of("a-1") == state.desired.target_hash != state.desired.template_hash
     own = {key: observed.objects.pods["a-1"].metadata[key] for key in ("uid", "annotations")}
     return sync_objects(with_unhealthy_interval(with_unhealthy_member(observed, **own, **how)))
 
@@ -373,9 +373,9 @@ def test_member_hung_after_restart_is_restarted_again() -> None:
     marked = only_step(observed)
     assert isinstance(marked, Apply), "the template was reverted to the last known good one"
     assert marked.reason.startswith("Member a-1 has not recovered from its restart")
-    known_to_work = template(observed)[n.REVISION]
+    known_to_work = template(observed)[n.TEMPLATE_HASH]
     observed = apply_next_plan(apply_next_plan(observed))
-    assert template(observed)[n.REVISION] == make_state(observed).desired.revision_of("a-1") != known_to_work
+    assert template(observed)[n.TEMPLATE_HASH] == make_state(observed).desired.hash_of("a-1") != known_to_work
     step = only_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name, step.grace_seconds) == ("Pod", "a-1", None)

@@ -428,7 +428,7 @@ def test_failing_learner_pod_is_recreated_after_delay() -> None:
     young = NOW.strftime("%Y-%m-%dT%H:%M:%SZ")
     awaiting_restart = (NOW - timedelta(seconds=20)).strftime("%Y-%m-%dT%H:%M:%SZ")
     for created, gone in ((young, False), (awaiting_restart, False), (EARLIER, True)):
-        fields = {n.REVISION: make_desired().revision}
+        fields = {n.TEMPLATE_HASH: make_desired().template_hash}
         failing = pod("a-3", state=terminated(GUARD_ERROR), ready=False, created=created, annotations=fields)
         step = next(iter(plan_for(with_object(observed, "pods", failing)).steps), None)
         assert isinstance(step, Delete) == gone

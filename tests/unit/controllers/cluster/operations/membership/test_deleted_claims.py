@@ -78,7 +78,7 @@ def test_crashing_member_with_deleted_claim_is_not_restarted() -> None:
 def test_member_with_deleted_claim_is_not_restarted_for_lost_ca() -> None:
     desired = make_desired(members=1)
     old = {
-        n.REVISION: desired.revision,
+        n.TEMPLATE_HASH: desired.template_hash,
         n.BOOTSTRAP_GUARD: desired.bootstrap_guard_marker("a-0"),
         n.PEER_CA_DIGEST: "old",
     }

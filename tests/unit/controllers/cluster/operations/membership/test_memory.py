@@ -209,8 +209,8 @@ def test_replacement_runs_target_revision() -> None:
     template = only_step(observed).manifest
     assert template["kind"] == "StatefulSet"
     assert (
-        template["spec"]["template"]["metadata"]["annotations"][n.REVISION]
-        == make_state(observed).desired.target_revision
+        template["spec"]["template"]["metadata"]["annotations"][n.TEMPLATE_HASH]
+        == make_state(observed).desired.target_hash
     )
     observed = with_object(observed, "stateful_sets", live(template))
     step = only_step(observed)
@@ -222,13 +222,13 @@ def test_unverified_change_does_not_reach_other_members() -> None:
     observed = with_learner(with_answer(with_changed_option(), "a-1", no_response()), "a-1")
     observed = with_object(observed, "config_maps", live(only_step(observed).manifest))
     desired = make_state(observed).desired
-    assert desired.revision_of("a-1") == desired.target_revision
+    assert desired.hash_of("a-1") == desired.target_hash
     broken = with_answer(with_answer(observed, "a-1", no_response(ErrorKind.REFUSED)), "a-2", no_response())
     again = with_members(
         broken,
         (*(m for m in reported_members(broken) if m.name != "a-2"), replace(reported_members(observed)[-1], id=0xDEF)),
     )
-    assert make_state(again).desired.revision_of("a-2") == desired.revision
+    assert make_state(again).desired.hash_of("a-2") == desired.template_hash
 
 
 def test_leader_transfers_leadership_before_removal() -> None:
@@ -240,13 +240,13 @@ def test_leader_transfers_leadership_before_removal() -> None:
 def with_followers_restarted(observed: Observation) -> Observation:
     """Move both followers to the target revision."""
     desired = make_state(observed).desired
-    target = desired.target_revision
-    moved = {name: replace(desired.member_record(name), revision=target) for name in ("a-1", "a-2")}
+    target = desired.target_hash
+    moved = {name: replace(desired.member_record(name), template_hash=target) for name in ("a-1", "a-2")}
     desired = replace(desired, member_records={**desired.member_records, **moved})
     observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
     observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
     for name in ("a-1", "a-2"):
-        carried = {**observed.objects.pods[name].annotations, n.REVISION: target}
+        carried = {**observed.objects.pods[name].annotations, n.TEMPLATE_HASH: target}
         observed = with_pod(observed, name, annotations=carried)
     return observed
 

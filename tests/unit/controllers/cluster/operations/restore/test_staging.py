@@ -302,7 +302,7 @@ def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) 
     observed = with_spec(shutdown_in_progress(), version="3.7.4")
     desired = make_state(observed).desired
     moved = {
-        name: replace(desired.member_records[name], revision=desired.target_revision)
+        name: replace(desired.member_records[name], template_hash=desired.target_hash)
         for name in desired.members[:upgraded]
     }
     desired = replace(desired, member_records={**desired.member_records, **moved})
@@ -318,7 +318,7 @@ def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) 
     assert json.loads(annotations[n.CLUSTER_RECORD])["restored"]["version"] == version
     member_records = json.loads(annotations[n.CLUSTER_RECORD])["members"].values()
     assert {member_record["revision"] for member_record in member_records} == {
-        desired.target_revision if upgraded == 3 else desired.revision
+        desired.target_hash if upgraded == 3 else desired.template_hash
     }
 
 

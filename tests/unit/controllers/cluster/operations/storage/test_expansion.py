@@ -438,7 +438,7 @@ def test_expansion_message_includes_replacement_progress() -> None:
 def test_claim_template_size_ignores_old_revisions() -> None:
     desired = make_desired()
     older = desired.spec.model_copy(update={"storage": desired.spec.storage.model_copy(update={"size": "7Gi"})})
-    manifest = stateful_set(replace(desired, revisions={"older": older}, template_revision="older"))
+    manifest = stateful_set(replace(desired, other_specs={"older": older}, stateful_set_hash="older"))
     (claim,) = manifest["spec"]["volumeClaimTemplates"]
     assert claim["spec"]["resources"]["requests"]["storage"] == "8Gi"
 

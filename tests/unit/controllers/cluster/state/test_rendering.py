@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.controllers.cluster.state.desired.revision import (
+from etcd_operator.controllers.cluster.state.desired.rendering import (
     applied_spec_json,
     find_spec_problems,
     pending_spec_paths,

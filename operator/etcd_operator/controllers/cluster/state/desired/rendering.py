@@ -1,7 +1,7 @@
-"""Defines the applied spec, its rendering and its revision, and compares the applied spec with the user's spec.
+"""Defines the applied spec, its rendering and its template hash, and compares the applied spec with the user's spec.
 
 The applied spec is the spec that the members run. Its rendering is the pod template and the etcd settings that the
-operator generated from it. Its revision is a short hash of the rendering, and is unrelated to etcd's key revisions.
+operator generated from it. The template hash identifies a rendering.
 
 A change that needs a rolling restart or a membership change must not reach the StatefulSet and the ConfigMap directly,
 because a pod that crashes would pick up a part of the change. These objects therefore store the applied spec and its
@@ -64,7 +64,7 @@ def render(desired: DesiredCluster, spec: EtcdClusterSpec) -> Rendering:
     return Rendering(version=spec.version, pod_template=pod_template, settings=settings)
 
 
-def revision_of(rendering: Rendering, restart: str) -> str:
+def hash_rendering(rendering: Rendering, restart: str) -> str:
     """Return a short hash of a rendering and the value of the restart annotation.
 
     It does not hash the spec. A new spec field therefore restarts nothing unless it changes what the members run.
@@ -73,29 +73,31 @@ def revision_of(rendering: Rendering, restart: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:10]
 
 
-def with_initial_revision(desired: DesiredCluster) -> DesiredCluster:
-    """Set the revision of a cluster that has no record. With an invalid spec, return `desired` unchanged."""
+def with_initial_hash(desired: DesiredCluster) -> DesiredCluster:
+    """Set the template hash of a cluster that has no record. With an invalid spec, return `desired` unchanged."""
     if find_spec_problems(desired.spec):
         return desired
     rendering = render(desired, desired.spec)
-    revision = revision_of(rendering, desired.restart)
+    template_hash = hash_rendering(rendering, desired.restart)
     return replace(
         desired,
-        revision=revision,
-        template_revision=revision,
-        target_revision=revision,
-        renderings={revision: rendering},
+        template_hash=template_hash,
+        stateful_set_hash=template_hash,
+        target_hash=template_hash,
+        renderings={template_hash: rendering},
     )
 
 
 def is_rendering_outdated(desired: DesiredCluster) -> bool:
     """Whether this operator version generates something else for the applied spec than what is stored."""
-    return bool(desired.revision) and desired.renderings.get(desired.revision) != render(desired, desired.spec)
+    return bool(desired.template_hash) and desired.renderings.get(desired.template_hash) != render(
+        desired, desired.spec
+    )
 
 
 def rendering_changes(desired: DesiredCluster) -> list[str]:
     """Return the paths at which this operator version would change the stored rendering of the applied spec."""
-    stored, new = desired.renderings.get(desired.revision), render(desired, desired.spec)
+    stored, new = desired.renderings.get(desired.template_hash), render(desired, desired.spec)
     return [
         *_differences(stored and stored.pod_template, new.pod_template, "pod"),
         *_differences(stored and stored.settings, new.settings, "config"),
