@@ -4873,7 +4873,7 @@ spec:
                 - clusterID
                 - id
                 type: object
-              caClaims:
+              caReservations:
                 description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has only
                   managed CAs.
                 items:
@@ -4894,8 +4894,8 @@ spec:
                       - client
                       type: string
                     state:
-                      description: 'Requested: the claim is being checked. Accepted: the cluster may use the CA.
-                        Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                      description: 'Requested: the reservation is being checked. Accepted: the cluster may use the
+                        CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
                       enum:
                       - Requested
                       - Accepted

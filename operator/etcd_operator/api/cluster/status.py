@@ -10,7 +10,7 @@ from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
-from etcd_operator.api.cluster.tls import CAClaim
+from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.shards import ShardStatus
 from etcd_operator.api.units import Quantity
@@ -213,7 +213,7 @@ class EtcdClusterStatus(ApiModel):
         None
     )
     """Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled."""
-    ca_claims: Annotated[tuple[CAClaim, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] | None = None
+    ca_reservations: Annotated[tuple[CAReservation, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] | None = None
     """The issuers and provided CAs that the cluster uses or requests. Omitted if it has only managed CAs."""
     client_ca_rotation: Annotated[ClientCARotation | None, Field(alias="clientCARotation")] = None
     """The client CA rotation that is in progress, if any. The Progressing condition reports what it waits for."""

@@ -53,14 +53,14 @@ class IssuerReference(ApiModel):
 
     @property
     def id(self) -> str:
-        """Identifies the issuer in a `CAClaim`."""
+        """Identifies the issuer in a `CAReservation`."""
         return f"{self.kind}.{self.group}/{self.name}"
 
 
-ClaimState = Literal["Requested", "Accepted", "Refused"]
+ReservationState = Literal["Requested", "Accepted", "Refused"]
 
 
-class CAClaim(ApiModel):
+class CAReservation(ApiModel):
     """A cluster's use of an issuer or a provided CA."""
 
     side: Literal["peer", "client"]
@@ -69,8 +69,8 @@ class CAClaim(ApiModel):
     """The issuer as KIND.GROUP/NAME. Omitted for a provided CA."""
     public_key: ShortText | None = None
     """SHA-256 digest of the root CA's public key. Omitted until the issuer has answered."""
-    state: ClaimState
-    """Requested: the claim is being checked. Accepted: the cluster may use the CA. Refused: a cluster in another
+    state: ReservationState
+    """Requested: the reservation is being checked. Accepted: the cluster may use the CA. Refused: a cluster in another
     namespace was using it; see spec.tls.sharedWithNamespaces.
     """
 

@@ -270,7 +270,7 @@ def test_new_cluster_reports_the_issuer_and_creates_no_pods(empty: IssuerWorld, 
     writes = run(empty, 45)
     assert_reported(empty, fault)
     assert phase(empty) == "Blocked"
-    # Each side asks at most once for its CA claim, its CA and its members' certificate.
+    # Each side asks at most once for its CA reservation, its CA and its members' certificate.
     assert writes.count("create CertificateRequest") <= 2 * 3
     assert not empty.store.all("StatefulSet")
     repair_issuer(empty)

@@ -2920,7 +2920,7 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
-                caClaims:
+                caReservations:
                   description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has
                     only managed CAs.
                   type: array
@@ -2948,8 +2948,8 @@ spec:
                         type: string
                         maxLength: 512
                       state:
-                        description: 'Requested: the claim is being checked. Accepted: the cluster may use the CA.
-                          Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                        description: 'Requested: the reservation is being checked. Accepted: the cluster may use
+                          the CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
                         type: string
                         enum:
                           - Requested

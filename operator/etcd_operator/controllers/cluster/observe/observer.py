@@ -15,7 +15,7 @@ from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
 from etcd_operator.controllers.cluster.observe.backups import is_backup_running
-from etcd_operator.controllers.cluster.observe.ca_claims import list_rival_claims
+from etcd_operator.controllers.cluster.observe.ca_reservations import list_rival_reservations
 from etcd_operator.controllers.cluster.observe.consumers import read_consumers
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
@@ -132,7 +132,7 @@ class Observer:
             cached_secrets=live.known_cas,
             provided_ca_secrets=live.provided_cas,
             certificate_requests=live.certificate_requests,
-            rival_claims=await list_rival_claims(self._kube, self._watch_namespaces, live.cluster),
+            rival_reservations=await list_rival_reservations(self._kube, self._watch_namespaces, live.cluster),
             nodes=nodes,
             bound_etcd_urls=server_urls,
             operator_namespace=self._namespace,

@@ -8,7 +8,7 @@ from enum import Enum
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.cluster.tls import CAClaim
+from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.core.apiserver.identity import BindingIdentity
@@ -159,13 +159,13 @@ class ObservedRequests:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RivalClaim:
-    """A CA claim of an EtcdCluster in another namespace. No message may reveal anything about that cluster.
+class RivalReservation:
+    """A CA reservation of an EtcdCluster in another namespace. No message may reveal anything about that cluster.
 
     `has_agreed` is True if that cluster lists this one's namespace in `spec.tls.sharedWithNamespaces`.
     """
 
-    claim: CAClaim
+    reservation: CAReservation
     namespace: str
     created_at: datetime
     has_agreed: bool
@@ -298,8 +298,8 @@ class Observation:
     #: The existing Secrets that `secretRef` or `caSecretRef` names.
     provided_ca_secrets: Mapping[Side, Secret] = field(default_factory=dict)
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)
-    #: Read only while `status.caClaims` has an undecided claim. `None` if unknown.
-    rival_claims: tuple[RivalClaim, ...] | None = None
+    #: Read only while `status.caReservations` has an undecided entry. `None` if unknown.
+    rival_reservations: tuple[RivalReservation, ...] | None = None
     #: The backup that `spec.bootstrap.from` refers to, or why the reference cannot be resolved.
     backup: RestoreRequest | None = None
     backup_problem: Problem | None = None

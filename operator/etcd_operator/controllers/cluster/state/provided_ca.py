@@ -11,7 +11,7 @@ from datetime import timedelta
 from etcd_operator.controllers.cluster.resources.secrets import Side, requested_tls
 from etcd_operator.controllers.cluster.state.ca import ca_key_pair_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.trust import accepted_claims, is_foreign_managed_ca
+from etcd_operator.controllers.cluster.state.trust import accepted_reservations, is_foreign_managed_ca
 from etcd_operator.core.kube.names import CLUSTER_LABEL
 from etcd_operator.core.pki.inspection import PKIError, inspect, public_key_digest, signed_by, split_bundle
 from etcd_operator.core.pki.issuing import KeyPair
@@ -32,7 +32,7 @@ def provided_ca_secret_name(observed: Observation, side: Side) -> str:
 def load_provided_ca(observed: Observation, side: Side) -> KeyPair | None:
     """Return the provided CA, or `None` if it is absent, unusable, or its claim is not accepted."""
     ca = valid_provided_ca(observed, side)
-    accepted = {claim.public_key for claim in accepted_claims(observed, side)}
+    accepted = {claim.public_key for claim in accepted_reservations(observed, side)}
     return ca if ca and public_key_digest(ca.cert_pem) in accepted else None
 
 

@@ -5,7 +5,7 @@ A side is `peer` (traffic between members) or `client`. Each side has its own CA
 
 from datetime import datetime
 
-from etcd_operator.api.cluster.tls import CAClaim, IssuerReference
+from etcd_operator.api.cluster.tls import CAReservation, IssuerReference
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
@@ -44,15 +44,17 @@ def contains_foreign_ca(names: Names, ca: StoredCA) -> bool:
     return any(is_foreign_managed_ca(names, ca.side, certificate) for certificate in certificates)
 
 
-def accepted_claims(observed: Observation, side: Side) -> list[CAClaim]:
-    """Return the claims that the stored status lists as accepted. See `ca_claims`."""
+def accepted_reservations(observed: Observation, side: Side) -> list[CAReservation]:
+    """Return the reservations that the stored status lists as accepted. See `ca_reservations`."""
     return [
-        claim for claim in observed.cluster.status.ca_claims or () if (claim.side, claim.state) == (side, "Accepted")
+        reservation
+        for reservation in observed.cluster.status.ca_reservations or ()
+        if (reservation.side, reservation.state) == (side, "Accepted")
     ]
 
 
 def is_issuer_accepted(observed: Observation, side: Side, issuer: IssuerReference) -> bool:
-    return any(claim.issuer == issuer.id for claim in accepted_claims(observed, side))
+    return any(reservation.issuer == issuer.id for reservation in accepted_reservations(observed, side))
 
 
 def earliest_time(observed: Observation) -> datetime:

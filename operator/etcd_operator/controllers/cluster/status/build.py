@@ -28,7 +28,7 @@ from etcd_operator.controllers.cluster.operations.order import OPERATIONS
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import quorum_loss_status
 from etcd_operator.controllers.cluster.operations.restore.progress import build_restore_progress, reported_history
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import claims_have_new_cluster_id
-from etcd_operator.controllers.cluster.operations.tls.ca_claims import ca_claims
+from etcd_operator.controllers.cluster.operations.tls.ca_reservations import ca_reservations
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
@@ -111,7 +111,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         endpoints=_endpoints(state),
         members=tuple(_member_status(state, member, reports, external.get(member.name)) for member in members.members),
         certificates=_certificates(state) or None,
-        ca_claims=ca_claims(state) or None,
+        ca_reservations=ca_reservations(state) or None,
         access_control=access_control_status(state),
         key_prefixes=prefix_owners(observed) or None,
         pending_changes=pending_changes(state, reports),

@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from etcd_operator.api.cluster.tls import CAClaim
+from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.secrets import peer_leaf
 from etcd_operator.controllers.cluster.state.ca import StoredCA
@@ -47,8 +47,8 @@ def with_provided_ca(observed: Observation, of: KeyPair | None = USER_CA, **data
     fields: dict[str, bytes | None] = {"tls.crt": of.cert_pem, "tls.key": of.key_pem}
     fields |= {key.replace("_", "."): value for key, value in data.items()}
     encoded = {key: base64.b64encode(value).decode() for key, value in fields.items() if value is not None}
-    claim = CAClaim(side="client", public_key=public_key_digest(of.cert_pem), state="Accepted")
-    status = observed.cluster.status.model_copy(update={"ca_claims": (claim,)})
+    claim = CAReservation(side="client", public_key=public_key_digest(of.cert_pem), state="Accepted")
+    status = observed.cluster.status.model_copy(update={"ca_reservations": (claim,)})
     return replace(
         observed,
         cluster=observed.cluster.model_copy(update={"status": status}),

@@ -48,7 +48,7 @@ def requested_issuer(observed: Observation, side: Side) -> IssuerReference | Non
 def ca_request(observed: Observation, desired: DesiredCluster, side: Side) -> IssuerRequest | None:
     """Describe the request for the operator's own certificate, or return `None` if no issuer may be asked.
 
-    Until the claim for the spec's issuer or provided CA is accepted, the current issuer renews the certificates.
+    Until the reservation for the spec's issuer or provided CA is accepted, the current issuer renews the certificates.
     """
     current = _newest_issuer_ca(observed, desired, side)
     candidates = [requested_issuer(observed, side)]

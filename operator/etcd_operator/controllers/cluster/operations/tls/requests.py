@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Step,
     StoreRequestKeys,
 )
-from etcd_operator.controllers.cluster.operations.tls import ca_claims, issuance, issuer
+from etcd_operator.controllers.cluster.operations.tls import ca_reservations, issuance, issuer
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
@@ -95,8 +95,8 @@ def _needed_requests(state: ClusterState) -> list[_Needed]:
         stored = signing_ca(state.observed, state.desired, side)
         leaves = _needed_leaves(state, stored) if stored else []
         needed += leaves
-        for probe in ca_claims.probe_requests(state, side):
-            result = ca_claims.read_probe_answer(state, probe)
+        for probe in ca_reservations.probe_requests(state, side):
+            result = ca_reservations.read_probe_answer(state, probe)
             needed.append(_Needed(request=probe, problem=result if isinstance(result, Problem) else None))
         request = issuer.ca_request(state.observed, state.desired, side)
         if request and _must_ask_for_ca(state, request, stored, leaves):
@@ -153,29 +153,31 @@ def _must_ask_for_ca(
 
 
 def members_await_issuer(state: ClusterState) -> bool:
-    """Whether a new pod could not start, because its certificate waits for an issuer or a CA claim."""
+    """Whether a new pod could not start, because its certificate waits for an issuer or a CA reservation."""
     observed, desired = state.observed, state.desired
     for side in tls_sides(desired):
         stored = signing_ca(observed, desired, side)
         has_issuer = isinstance(stored.signer, IssuerCA) if stored else issuer.requested_issuer(observed, side)
-        may_wait = has_issuer or (stored is None and ca_claims.claim_problem(state, side))
+        may_wait = has_issuer or (stored is None and ca_reservations.reservation_problem(state, side))
         if may_wait and not issuance.has_usable_member_certificate(observed, desired, side):
             return True
     return False
 
 
 def wait_for_certificates(state: ClusterState) -> Plan | None:
-    """Wait for CertificateRequests and CA claims. Waiting makes the controller poll, since it has no watch."""
-    problems = (*(item.problem for item in _needed_requests(state)), *_claim_problems(state))
+    """Wait for CertificateRequests and CA reservations. Waiting makes the controller poll, since it has no watch."""
+    problems = (*(item.problem for item in _needed_requests(state)), *_reservation_problems(state))
     return Plan.wait_if(next((problem.message for problem in problems if problem), None))
 
 
-def _claim_problems(state: ClusterState) -> list[Problem]:
-    return [problem for side in tls_sides(state.desired) if (problem := ca_claims.claim_problem(state, side))]
+def _reservation_problems(state: ClusterState) -> list[Problem]:
+    return [
+        problem for side in tls_sides(state.desired) if (problem := ca_reservations.reservation_problem(state, side))
+    ]
 
 
 def describe_request_problem(state: ClusterState) -> str | None:
-    """Describe a refused CA claim, or else the first request that failed or has been pending for too long.
+    """Describe a refused CA reservation, or else the first request that failed or has been pending for too long.
 
     The Secret with the keys exists until no request is needed. If it is older than `RETRY_DELAY`, a request has been
     failing or pending for long, so its retry gets no grace period.
@@ -183,7 +185,7 @@ def describe_request_problem(state: ClusterState) -> str | None:
     observed = state.observed
     key_secret = observed.objects.secrets.get(state.desired.names.request_keys)
     is_retry = key_secret is not None and key_secret.age(observed.at) >= RETRY_DELAY
-    failed = [problem.message for problem in _claim_problems(state) if not problem.transient]
+    failed = [problem.message for problem in _reservation_problems(state) if not problem.transient]
     overdue = []
     for item in _needed_requests(state):
         live = issuer.live_request(observed, item.request)
