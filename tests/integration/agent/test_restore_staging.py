@@ -22,7 +22,7 @@ from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     rollback_pod,
 )
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.records import MemberRecord, Recovery, Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import LastRestore, MemberRecord, PendingRestore, Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
@@ -41,7 +41,7 @@ FENCE = fence_alarm(fence_id("attempt"))
 
 def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
     """Return each container's command by container name, with paths and ports rewritten to run locally."""
-    restore = Restore(
+    restore = PendingRestore(
         id="one",
         request_hash="",
         phase="Staging",
@@ -55,7 +55,7 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
     if operation == "migration":
         restore = replace(restore, for_migration=True, revision_bump=0)
     target = StagingTarget(member=MEMBER_NAME, node="", image="operator:1", marker="")
-    restored = Restored(id="one", phase="Completed", since="", version=desired.spec.version)
+    restored = LastRestore(id="one", phase="Completed", since="", version=desired.spec.version)
     pod = rollback_pod(desired, restore, restored, target)
     if operation in ("restore", "migration"):  # The snapshot of the old data takes the place of the download.
         access = store_access(Store.model_validate({"s3": {"bucket": "b"}}), "old")

@@ -19,7 +19,7 @@ from etcd_operator.agent.restore.snapshot_file import import_snapshot
 from etcd_operator.agent.store.backends import Folder
 from etcd_operator.api.store import SnapshotFile, Store
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import StagingTarget, build_staging_pod
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.store_access import store_access, with_import
 from etcd_operator.core.etcd.options import minor
@@ -70,7 +70,7 @@ async def stage_file(etcd: LocalEtcd, file: Path, **snapshot: Any) -> dict[str, 
     """Run the staging pod's containers for a new member, start it, and return the result of the download."""
     member = etcd.add("a-0")
     desired = make_desired(cluster_id=None, members=1, version=etcd.version, bootstrap_id="restored")
-    restore = Restore(
+    restore = PendingRestore(
         id="one",
         request_hash="",
         phase="Staging",

@@ -24,7 +24,7 @@ from etcd_operator.controllers.cluster.operations.restore import staging_pod
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import relay_pod
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deployment
-from etcd_operator.controllers.cluster.resources.records import Recovery, Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore, Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.desired.rendering import find_spec_problems
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
@@ -40,8 +40,10 @@ from support.builders import live, make_state, observation
 
 LOCATION = BackupLocation.model_validate({"store": {"volume": {"claimName": "backups"}}, "name": "old"})
 S3_ACCESS = store_access(EtcdBackup.model_validate(backups.raw_backup()).spec.store, "old")
-RESTORE = Restore(id="r", request_hash="h", phase="Staging", since="", directory_id="d", members=("a-0",), source="s")
-RESTORED = Restored(id="r", phase="Completed", since="", version="3.7.3")
+RESTORE = PendingRestore(
+    id="r", request_hash="h", phase="Staging", since="", directory_id="d", members=("a-0",), source="s"
+)
+RESTORED = LastRestore(id="r", phase="Completed", since="", version="3.7.3")
 RECOVERY = Recovery(quorum_lost_at="then", member="a-0", phase="Stopping", directory_id="d")
 TARGET = staging_pod.StagingTarget(member="a-0", node="", image="i", marker="m")
 RESOURCES = {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"cpu": "200m", "memory": "200Mi"}}

@@ -25,8 +25,8 @@ class RecentRequests:
 
     def add_to(self, observed: Observation, now: float) -> Observation:
         """Return the observation with the results of recent requests."""
-        refusal = self._pause_reason if now < self._paused_until else ""
-        return replace(observed, membership_refusal=refusal, last_result=self._last_result)
+        pause = self._pause_reason if now < self._paused_until else ""
+        return replace(observed, etcd_request_pause=pause, last_result=self._last_result)
 
     def pause(self, error: EtcdError, now: float) -> None:
         """Hold back all requests for PAUSE_SECONDS."""

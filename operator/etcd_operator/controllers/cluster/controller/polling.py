@@ -161,7 +161,7 @@ def _has_unfinished_work(state: ClusterState, plan: Plan) -> bool:
     if state.observed.cluster.spec.paused:
         # The status of an unhealthy member still changes over time.
         return bool(state.membership.unhealthy) and not state.desired.is_shut_down
-    return bool(plan.steps or plan.waiting or state.observed.membership_refusal)
+    return bool(plan.steps or plan.waiting or state.observed.etcd_request_pause)
 
 
 def _min_delay(state: ClusterState, plan: Plan) -> float:

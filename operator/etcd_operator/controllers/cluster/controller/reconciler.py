@@ -42,7 +42,7 @@ from etcd_operator.controllers.cluster.execute.executor import (
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.auth import tracks_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
+from etcd_operator.controllers.cluster.observe.objects import Inventory, PreviousRead
 from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
@@ -119,7 +119,7 @@ class Evaluation:
     """What one reconcile observed and planned."""
 
     memory: ClusterMemory
-    live: ObservedObjects
+    inventory: Inventory
     state: ClusterState
     plan: Plan
 
@@ -227,7 +227,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.pending = None
             return Result()
         current = await self._read_and_evaluate(memory, raw, recent, refresh=True)
-        memory.needs_live_read = current.live.has_unwatched_objects
+        memory.needs_live_read = current.inventory.has_unwatched_objects
         if _may_be_in_terminating_namespace(current):
             memory.namespace_terminating = await release_terminating_namespace(self._kube, memory.key.namespace)
             if memory.namespace_terminating:
@@ -239,7 +239,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         observed = current.state.observed
         if not current.plan.steps or self._clock.monotonic() - observed.answered_at <= MAX_RESPONSE_AGE_SECONDS:
             return current
-        state = derive_state(await self._observer.query_again(current.live, observed))
+        state = derive_state(await self._observer.query_again(current.inventory, observed))
         return replace(current, state=state, plan=self._plan(current.memory, state))
 
     async def _read_and_evaluate(
@@ -247,16 +247,16 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     ) -> Evaluation:
         """Plan from live objects if `refresh`, otherwise from cached ones. `recent` must be from all members."""
         memory.pending = None
-        live = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
-        memory.previous_read = live.for_next_read()
-        marker = progress_marker(live.cluster, live.names, live.objects)
+        inventory = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
+        memory.previous_read = inventory.for_next_read()
+        marker = progress_marker(inventory.cluster, inventory.names, inventory.objects)
         if marker != memory.progress_marker:
             memory.progress_marker = marker
             memory.idle_since = self._clock.monotonic()
-        if (processes := process_marker(live.objects)) != memory.process_marker:
+        if (processes := process_marker(inventory.objects)) != memory.process_marker:
             memory.process_marker = processes
             recent = None  # The responses may come from pods that no longer exist.
-        return await self._evaluate(memory, live, recent, refresh=refresh)
+        return await self._evaluate(memory, inventory, recent, refresh=refresh)
 
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
@@ -270,7 +270,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             if failures := await self._execute_steps(current):
                 return await self._report_failures(current, failures)
             # After progress, the next evaluation probably has something to write. Starting from the cache wastes CPU.
-            memory.needs_live_read = current.live.has_unwatched_objects or is_progress(plan)
+            memory.needs_live_read = current.inventory.has_unwatched_objects or is_progress(plan)
         return self._schedule_next_reconcile(current, await self._update_status(current))
 
     async def _execute_steps(self, current: Evaluation) -> list[Failure]:
@@ -292,7 +292,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if isinstance(error, Forbidden) and error.namespace_terminating:
             # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
             log.info("cluster.namespace_terminating")
-            if CLUSTER_FINALIZER in current.live.cluster.metadata.finalizers:
+            if CLUSTER_FINALIZER in current.inventory.cluster.metadata.finalizers:
                 await release_terminating_namespace(self._kube, memory.key.namespace)
             memory.namespace_terminating = True
             return Result()
@@ -313,14 +313,14 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     def _report_new_rejections(self, current: Evaluation, failures: list[Failure]) -> None:
         for failure in failures:
             if failure.rejection and failure.is_new:
-                self._events.emit(current.live.raw, "Warning", failure.rejection.reason, failure.rejection.message)
+                self._events.emit(current.inventory.raw, "Warning", failure.rejection.reason, failure.rejection.message)
 
     def _report_confirmed_requests(self, current: Evaluation) -> None:
         confirmed = current.memory.etcd_requests.pop_confirmed(current.state.membership)
         self._report_steps(current, Plan(steps=confirmed))
 
     def _report_steps(self, current: Evaluation, completed: Plan) -> None:
-        self._emit_events(current.live.raw, events_for_steps(completed, published=has_had_clients(current.state)))
+        self._emit_events(current.inventory.raw, events_for_steps(completed, published=has_had_clients(current.state)))
 
     def _plan(self, memory: ClusterMemory, state: ClusterState) -> Plan:
         """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
@@ -330,33 +330,33 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.failed_writes = FailedWrites()
         decision = decide(state, memory.failed_writes.rejections(self._clock.monotonic()))
         # While requests to etcd are paused, the rules do not propose them even if they are still needed.
-        if not state.observed.membership_refusal:
+        if not state.observed.etcd_request_pause:
             for write in decision.obsolete:
                 memory.failed_writes.forget(write)
         return decision.plan
 
     def _build_executor(self, current: Evaluation) -> ClusterExecutor:
-        memory, live, state = current.memory, current.live, current.state
+        memory, inventory, state = current.memory, current.inventory, current.state
         return ClusterExecutor(
             context=self._context,
-            raw=live.raw,
+            raw=inventory.raw,
             failed_writes=memory.failed_writes,
-            endpoints=self._observer.endpoints(live),
+            endpoints=self._observer.endpoints(inventory),
             cluster_id=state.desired.cluster_id,
-            objects=live.objects,
+            objects=inventory.objects,
             refusals=memory.refusals,
             accepted_mutations=memory.accepted_mutations,
             proxies=Proxies.of(state),
         )
 
     async def _evaluate(
-        self, memory: ClusterMemory, live: ObservedObjects, recent: Responses | None, *, refresh: bool
+        self, memory: ClusterMemory, inventory: Inventory, recent: Responses | None, *, refresh: bool
     ) -> Evaluation:
-        await self._fleet.load(live.cluster)
+        await self._fleet.load(inventory.cluster)
         started_at = self._clock.monotonic()
         observed, cross_namespace = await asyncio.gather(
-            self._observer.observe(live, recent, refresh=refresh),
-            self._clients.observe(live.cluster, live.objects.secrets, refresh=refresh),
+            self._observer.observe(inventory, recent, refresh=refresh),
+            self._clients.observe(inventory.cluster, inventory.objects.secrets, refresh=refresh),
         )
         expired_at = observed.at - REFUSAL_RETENTION
         memory.refusals = {key: refusal for key, refusal in memory.refusals.items() if refusal.retry_at > expired_at}
@@ -367,12 +367,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             refusals=dict(memory.refusals),
         )
         observed = memory.etcd_requests.add_to(observed, started_at)
-        self._set_dependencies(memory, *_dependencies(live, observed))
+        self._set_dependencies(memory, *_dependencies(inventory, observed))
         state = derive_state(observed)
         if rejected_pods := await memory.template_check.find_rejections(self._kube, state, self._clock.monotonic()):
             state = derive_state(replace(observed, template_rejections=rejected_pods))
         state = memory.missing_pods.add_to(state)
-        return Evaluation(memory, live, state, self._plan(memory, state))
+        return Evaluation(memory, inventory, state, self._plan(memory, state))
 
     def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
         memory, plan, now = current.memory, current.plan, self._clock.monotonic()
@@ -389,7 +389,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             idle_seconds=now - memory.idle_since,
             cluster_count=len(self._memories),
         )
-        health_check = HealthCheck(self._observer.endpoints(current.live), current.state)
+        health_check = HealthCheck(self._observer.endpoints(current.inventory), current.state)
         memory.pending = PendingEvaluation(
             due_at=now + schedule.evaluation_delay, schedule=schedule, health_check=health_check
         )
@@ -408,7 +408,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             outcome = Outcome(plan=current.plan, unrelated_rejection=problem)
         else:
             outcome = Outcome(plan=current.plan, error=problem)
-        cluster = current.live.cluster
+        cluster = current.inventory.cluster
         current.memory.turn = self._fleet.turn(cluster)
         status = build_cluster_status(current.state, outcome, current.memory.turn)
         self._fleet.record(cluster, status)
@@ -418,20 +418,24 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         # A rejected update is retried even without a change, because only a success unblocks restores.
         if rejection := current.memory.failed_writes.rejections(self._clock.monotonic()).get(STATUS_WRITE):
             return rejection.retry_due
-        live = current.live
-        return has_changed(as_json(new), live.raw.get("status"), live.cluster.spec.options.quota_backend_bytes)
+        inventory = current.inventory
+        return has_changed(
+            as_json(new), inventory.raw.get("status"), inventory.cluster.spec.options.quota_backend_bytes
+        )
 
     async def _update_status(self, current: Evaluation) -> EtcdClusterStatus:
         """Write the status if it is outdated. Return it, even if it was not written."""
-        memory, live = current.memory, current.live
+        memory, inventory = current.memory, current.inventory
         if any(isinstance(step, RecordBootstrap) for step in current.plan.steps):
-            return live.cluster.status  # The step just wrote status.bootstrap. The next reconcile updates the rest.
+            return (
+                inventory.cluster.status
+            )  # The step just wrote status.bootstrap. The next reconcile updates the rest.
         new = self._build_status(current)
         started_at = self._clock.monotonic()
         is_due = self._is_status_due(current, new)
-        events = events_for_status_change(live.cluster.status, new)
+        events = events_for_status_change(inventory.cluster.status, new)
         try:
-            updated = await self._write_status(memory.key, live.raw, new, events, is_due=is_due)
+            updated = await self._write_status(memory.key, inventory.raw, new, events, is_due=is_due)
         except LeadershipLost:
             raise
         except KubeError as error:
@@ -443,21 +447,21 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             return new
         if updated is not None:
             memory.failed_writes.forget(STATUS_WRITE)
-            if new.conditions != live.cluster.status.conditions:
+            if new.conditions != inventory.cluster.status.conditions:
                 memory.idle_since = self._clock.monotonic()
         return new
 
 
-def _dependencies(live: ObservedObjects, observed: Observation) -> Iterable[Key]:
-    location = (live.names.namespace, live.names.name)
-    yield from (_any_binding_of(namespace, location) for namespace in binding_namespaces(live.raw))
+def _dependencies(inventory: Inventory, observed: Observation) -> Iterable[Key]:
+    location = (inventory.names.namespace, inventory.names.name)
+    yield from (_any_binding_of(namespace, location) for namespace in binding_namespaces(inventory.raw))
     yield from (Key("ApiServerBinding", *name.split("/")) for name in observed.accepted_bindings or ())
-    if backup := bootstrap_backup_name(live.cluster):
-        yield Key("EtcdBackup", live.names.namespace, backup)
+    if backup := bootstrap_backup_name(inventory.cluster):
+        yield Key("EtcdBackup", inventory.names.namespace, backup)
     if observed.consumers is not None:
-        yield from (Key("EtcdBackup", live.names.namespace, name) for name in observed.consumers.backups)
-    if tracks_bindings(live.cluster) or observed.consumers is not None:
-        yield from map(_any_binding, binding_namespaces(live.raw))
+        yield from (Key("EtcdBackup", inventory.names.namespace, name) for name in observed.consumers.backups)
+    if tracks_bindings(inventory.cluster) or observed.consumers is not None:
+        yield from map(_any_binding, binding_namespaces(inventory.raw))
 
 
 def _any_binding(namespace: str) -> Key:
@@ -472,9 +476,9 @@ def _any_binding_of(namespace: str, cluster: tuple[str, str]) -> Key:
 
 def _may_be_in_terminating_namespace(current: Evaluation) -> bool:
     """Whether a cluster that has or gets the finalizer has lost all its pods, as when its namespace is deleted."""
-    cluster = current.live.cluster
+    cluster = current.inventory.cluster
     has_finalizer = CLUSTER_FINALIZER in cluster.metadata.finalizers or current.plan.rule == sync_finalizer.__name__
-    has_pods = any(not pod.is_terminating for pod in current.live.objects.pods.values())
+    has_pods = any(not pod.is_terminating for pod in current.inventory.objects.pods.values())
     return has_finalizer and cluster.status.bootstrap is not None and not has_pods
 
 

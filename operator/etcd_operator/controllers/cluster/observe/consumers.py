@@ -8,7 +8,7 @@ from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
 from etcd_operator.controllers.cluster.observe.bindings import find_active_bindings
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.state.observation import ClusterConsumers
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
@@ -17,21 +17,21 @@ log = structlog.get_logger(__name__)
 
 
 async def read_consumers(
-    kube: Reader, cache: WatchCache, watch_namespaces: Sequence[str], live: ObservedObjects, *, refresh: bool
+    kube: Reader, cache: WatchCache, watch_namespaces: Sequence[str], inventory: Inventory, *, refresh: bool
 ) -> ClusterConsumers | None:
     """Return the consumers of a cluster that waits to stop its members. `None` means not needed or unknown."""
-    if not live.cluster.spec.stops_when_unused or not live.objects.pods:
+    if not inventory.cluster.spec.stops_when_unused or not inventory.objects.pods:
         return None
 
     def name_if_running(raw: Manifest) -> str | None:
         backup = KubeObject(raw)
         # A backup in the phase Pending waits for the user. One without a phase is about to start.
         is_running = backup.status.get("phase") in (None, "Running") and not backup.is_terminating
-        return backup.name if is_running and backup.spec["clusterRef"]["name"] == live.names.name else None
+        return backup.name if is_running and backup.spec["clusterRef"]["name"] == inventory.names.name else None
 
     try:
-        bindings = await find_active_bindings(cache, watch_namespaces, live.raw, refresh=refresh)
-        backups = await (kube if refresh else cache).scan(ETCDBACKUPS, live.names.namespace, name_if_running)
+        bindings = await find_active_bindings(cache, watch_namespaces, inventory.raw, refresh=refresh)
+        backups = await (kube if refresh else cache).scan(ETCDBACKUPS, inventory.names.namespace, name_if_running)
     except KubeError as error:
         log.warning("cluster.consumers_list_failed", error=str(error))
         return None

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
 from etcd_operator.controllers.cluster.observe.identity import IdentityCache, can_identify
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
@@ -39,12 +39,12 @@ class MemberObserver:
         #: By cluster, the alarms and member IDs of the last hash comparison, and its task.
         self._comparisons: dict[tuple[str, str], tuple[object, asyncio.Task[dict[str, KeyHash]]]] = {}
 
-    def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
+    def endpoints(self, inventory: Inventory) -> dict[str, Endpoint]:
         """Return the client endpoints of the running members, by name."""
-        names = live.names
-        identity = self._identities.identity(names, live.objects, self._clock.now())
+        names = inventory.names
+        identity = self._identities.identity(names, inventory.objects, self._clock.now())
         endpoints = {}
-        for name, pod in live.objects.pods.items():
+        for name, pod in inventory.objects.pods.items():
             ip, tls = pod.ip, _uses_tls(pod)
             if not is_running(pod) or not ip or (tls and identity is None):
                 continue
@@ -52,10 +52,10 @@ class MemberObserver:
             endpoints[name] = Endpoint(address=_address(ip, CLIENT_PORT), server_name=server_name, tls=client_identity)
         return endpoints
 
-    async def query(self, live: ObservedObjects) -> Mapping[str, MemberProbe]:
+    async def query(self, inventory: Inventory) -> Mapping[str, MemberProbe]:
         """Query each running member for its status and its view of the cluster."""
-        starting = {name for name, pod in live.objects.pods.items() if not pod.container("etcd").started}
-        return await self.probe(self.endpoints(live), starting=starting, leaving=_removed_members(live))
+        starting = {name for name, pod in inventory.objects.pods.items() if not pod.container("etcd").started}
+        return await self.probe(self.endpoints(inventory), starting=starting, leaving=_removed_members(inventory))
 
     async def probe(
         self, endpoints: Mapping[str, Endpoint], *, starting: Collection[str] = (), leaving: Collection[str] = ()
@@ -71,36 +71,36 @@ class MemberObserver:
             budget=MEMBER_QUERY_BUDGET_SECONDS,
         )
 
-    async def probe_tls(self, live: ObservedObjects, now: datetime) -> dict[tuple[Side, str], Handshake]:
+    async def probe_tls(self, inventory: Inventory, now: datetime) -> dict[tuple[Side, str], Handshake]:
         """During a CA rotation, try a TLS handshake with every member, using a certificate from the newest CA."""
-        names = live.names
+        names = inventory.names
         sides: tuple[tuple[Side, str, int], ...] = (
             ("peer", names.peer_ca, PEER_PORT),
             ("client", names.client_ca, HTTP_PORT),
         )
         targets = {}
         for side, secret, port in sides:
-            ca = parse_stored_ca(side, live.objects.secret_data(secret))
+            ca = parse_stored_ca(side, inventory.objects.secret_data(secret))
             if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
                 continue
             if not can_identify(ca.newest, now):
                 continue
             common_name = names.peer_common_name if side == "peer" else ROOT_USER
             client_identity = self._identities.signed_by(ca.newest, ca.trust_bundle, now, common_name)
-            for name, pod in live.objects.pods.items():
+            for name, pod in inventory.objects.pods.items():
                 if is_running(pod) and (ip := pod.ip):
                     targets[side, name] = (_address(ip, port), client_identity)
         return await self._prober.tls(targets, timeout=MEMBER_REQUEST_TIMEOUT_SECONDS) if targets else {}
 
     async def read_hashes(
-        self, live: ObservedObjects, answers: Mapping[str, MemberProbe]
+        self, inventory: Inventory, answers: Mapping[str, MemberProbe]
     ) -> Mapping[str, KeyHash] | None:
         """Return the voters' key hashes: empty without a CORRUPT alarm, and None while hashing is in progress.
 
         Hashing can outlast a reconcile. The alarm blocks writes, so the result is reused until the alarms or members
         change. Raises `EtcdError` if etcd denies access; the next call then retries.
         """
-        key = (live.names.namespace, live.names.name)
+        key = (inventory.names.namespace, inventory.names.name)
         reports = {name: item.status for name, item in answers.items() if item.status and not item.status.is_learner}
         alarms = {alarm for item in reports.values() for alarm in item.alarms if alarm.kind is AlarmKind.CORRUPT}
         alarms = {alarm for alarm in alarms if not is_fence(alarm)}
@@ -112,7 +112,7 @@ class MemberObserver:
             return {}
         if key not in self._comparisons:
             revision = sorted(item.revision for item in reports.values())[(len(reports) - 1) // 2]
-            endpoints = {name: item for name, item in self.endpoints(live).items() if name in reports}
+            endpoints = {name: item for name, item in self.endpoints(inventory).items() if name in reports}
             self._comparisons[key] = (inputs, asyncio.create_task(fetch_key_hashes(self._etcd, endpoints, revision)))
         task = self._comparisons[key][1]
         await asyncio.wait({task}, timeout=1.0)
@@ -126,10 +126,12 @@ class MemberObserver:
             cached[1].cancel()
 
 
-def _removed_members(live: ObservedObjects) -> set[str]:
+def _removed_members(inventory: Inventory) -> set[str]:
     """Return the removed members whose pods are terminating. Responses from other terminating pods still count."""
-    members = read_member_records(live.objects.config_maps.get(live.names.config_map))
-    return {name for name, pod in live.objects.pods.items() if members and name not in members and pod.is_terminating}
+    members = read_member_records(inventory.objects.config_maps.get(inventory.names.config_map))
+    return {
+        name for name, pod in inventory.objects.pods.items() if members and name not in members and pod.is_terminating
+    }
 
 
 def _address(ip: str, port: int) -> str:

@@ -1,4 +1,4 @@
-"""Reads the Kubernetes objects of an EtcdCluster into `ObservedObjects`.
+"""Reads the Kubernetes objects of an EtcdCluster into `Inventory`.
 
 Objects are selected by label, from the watch cache or, in a live read, from the API server. The operator draws
 conclusions from the absence of some objects, such as a member's claim. A live read also looks those objects up by name,
@@ -52,7 +52,7 @@ class PreviousRead:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ObservedObjects:
+class Inventory:
     """A snapshot of one cluster's Kubernetes objects. It is valid until the next watch event."""
 
     raw: Manifest
@@ -91,7 +91,7 @@ class ObjectObserver:
         self._placements = placements
         self._domain = domain
 
-    async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool) -> ObservedObjects:
+    async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool) -> Inventory:
         """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
         cluster = EtcdCluster.model_validate(raw)
         namespace, name = cluster.metadata.namespace, cluster.metadata.name
@@ -105,7 +105,7 @@ class ObjectObserver:
         warnings = await read_warning_events(
             self._kube, namespace, name, objects, previous.warnings, now=self._clock.monotonic(), refresh=read_all
         )
-        return ObservedObjects(
+        return Inventory(
             raw=raw,
             cluster=cluster,
             names=names,

@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.observe.ca_reservations import list_rival
 from etcd_operator.controllers.cluster.observe.consumers import read_consumers
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
-from etcd_operator.controllers.cluster.observe.objects import ObjectObserver, ObservedObjects, PreviousRead
+from etcd_operator.controllers.cluster.observe.objects import Inventory, ObjectObserver, PreviousRead
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.controllers.cluster.observe.served_data import read_api_server_uses
 from etcd_operator.controllers.cluster.resources.proxy import Login
@@ -66,7 +66,7 @@ class Observer:
         self._restores = RestoreObserver(context.kube, context.etcd)
         self._auth = AuthObserver(context.etcd)
 
-    async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool = True) -> ObservedObjects:
+    async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool = True) -> Inventory:
         """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""
         return await self._objects.read_objects(raw, previous, refresh=refresh)
 
@@ -76,25 +76,25 @@ class Observer:
         self._members.forget(namespace, name)
         self._restores.forget(namespace, name)
 
-    def endpoints(self, live: ObservedObjects) -> dict[str, Endpoint]:
+    def endpoints(self, inventory: Inventory) -> dict[str, Endpoint]:
         """Return the client endpoints of the running members, by name."""
-        return self._members.endpoints(live)
+        return self._members.endpoints(inventory)
 
     async def probe_members(self, endpoints: Mapping[str, Endpoint]) -> Responses:
         """Query these members without reading any object."""
         answers = await self._members.probe(endpoints)
         return Responses(answers, self._clock.monotonic())
 
-    async def query_again(self, live: ObservedObjects, observed: Observation) -> Observation:
+    async def query_again(self, inventory: Inventory, observed: Observation) -> Observation:
         """Replace everything in the observation that comes from the members' responses. This reads no object."""
-        responses = await self._query_members(live)
+        responses = await self._query_members(inventory)
         observed = replace(
             observed, answers=responses.answers, answered_at=responses.answered_at, hash_denial=None, restored_keys=None
         )
-        return await self._with_hashes(live, await self._with_auth(live, observed))
+        return await self._with_hashes(inventory, await self._with_auth(inventory, observed))
 
     async def observe(
-        self, live: ObservedObjects, recent: Responses | None = None, *, refresh: bool = True
+        self, inventory: Inventory, recent: Responses | None = None, *, refresh: bool = True
     ) -> Observation:
         """Combine the objects with the members' responses.
 
@@ -103,128 +103,130 @@ class Observer:
             refresh: Whether further Kubernetes reads skip their caches. Set it if the objects were just read live.
         """
         now = self._clock.now()
-        consumers = await read_consumers(self._kube, self._cache, self._watch_namespaces, live, refresh=refresh)
+        consumers = await read_consumers(self._kube, self._cache, self._watch_namespaces, inventory, refresh=refresh)
         placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
-            self._read_placements(live, refresh=refresh),
-            self._query_members(live, recent),
-            self._members.probe_tls(live, now),
-            self._find_outdated_bindings(live, refresh=refresh),
-            self._read_nodes(live),
-            self._read_server_urls(live, refresh=refresh),
+            self._read_placements(inventory, refresh=refresh),
+            self._query_members(inventory, recent),
+            self._members.probe_tls(inventory, now),
+            self._find_outdated_bindings(inventory, refresh=refresh),
+            self._read_nodes(inventory),
+            self._read_server_urls(inventory, refresh=refresh),
         )
-        uses = await read_api_server_uses(self._kube, self._cache, self._settings, live, refresh=refresh)
-        backup, backup_problem = await self._restores.resolve_backup(live.cluster)
+        uses = await read_api_server_uses(self._kube, self._cache, self._settings, inventory, refresh=refresh)
+        backup, backup_problem = await self._restores.resolve_backup(inventory.cluster)
         observed = Observation(
             at=now,
             local_time=self._clock.local_now(),
-            cluster=live.cluster,
-            names=live.names,
-            objects=live.objects,
+            cluster=inventory.cluster,
+            names=inventory.names,
+            objects=inventory.objects,
             answers=responses.answers,
             answered_at=responses.answered_at,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,
-            accepted_bindings=await self._find_accepted_bindings(live, refresh=refresh),
+            accepted_bindings=await self._find_accepted_bindings(inventory, refresh=refresh),
             consumers=consumers,
             api_server_uses=uses,
-            warning_events=live.warning_events,
+            warning_events=inventory.warning_events,
             placements=placements,
-            cached_secrets=live.known_cas,
-            provided_ca_secrets=live.provided_cas,
-            certificate_requests=live.certificate_requests,
-            rival_reservations=await list_rival_reservations(self._kube, self._watch_namespaces, live.cluster),
+            cached_secrets=inventory.known_cas,
+            provided_ca_secrets=inventory.provided_cas,
+            certificate_requests=inventory.certificate_requests,
+            rival_reservations=await list_rival_reservations(self._kube, self._watch_namespaces, inventory.cluster),
             nodes=nodes,
             bound_etcd_urls=server_urls,
             operator_namespace=self._namespace,
             metrics_namespaces=self._metrics_namespaces,
             agent_image=await self._images.name(),
             agent_pull_secrets=self._pull_secrets,
-            is_backup_running=await is_backup_running(self._cache, live.names),
+            is_backup_running=await is_backup_running(self._cache, inventory.names),
             backup=backup,
             backup_problem=backup_problem,
             fresh_directory_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
-        if tracks_bindings(live.cluster):
+        if tracks_bindings(inventory.cluster):
             allowed = await bindings.list_allowed_bindings(
-                self._cache, self._watch_namespaces, live.raw, refresh=refresh
+                self._cache, self._watch_namespaces, inventory.raw, refresh=refresh
             )
             observed = replace(observed, bindings=allowed)
-        return await self._with_hashes(live, await self._with_auth(live, observed))
+        return await self._with_hashes(inventory, await self._with_auth(inventory, observed))
 
-    async def _with_auth(self, live: ObservedObjects, observed: Observation) -> Observation:
+    async def _with_auth(self, inventory: Inventory, observed: Observation) -> Observation:
         """Add etcd's users and roles if the operator manages them, or the error in reading them."""
         if not needs_auth_store(observed):
             return observed
-        endpoints = self.endpoints(live)
+        endpoints = self.endpoints(inventory)
         try:
             observed = replace(observed, auth=await self._auth.read(observed, endpoints), auth_error=None)
         except EtcdError as error:
             return replace(observed, auth=None, auth_error=error)
         return replace(observed, key_counts=await self._auth.count_keys(observed, endpoints))
 
-    async def _with_hashes(self, live: ObservedObjects, observed: Observation) -> Observation:
+    async def _with_hashes(self, inventory: Inventory, observed: Observation) -> Observation:
         """Add the hashes that a corruption alarm or a restore needs, or etcd's refusal to compute them."""
         try:
-            hashes = await self._members.read_hashes(live, observed.answers)
+            hashes = await self._members.read_hashes(inventory, observed.answers)
             restored_keys = await self._restores.read_restored_keys(
-                live.cluster, live.objects, observed.answers, lambda: self.endpoints(live)
+                inventory.cluster, inventory.objects, observed.answers, lambda: self.endpoints(inventory)
             )
         except EtcdError as error:
             return replace(observed, hashes=None, hash_denial=error)
         return replace(observed, hashes=hashes, restored_keys=restored_keys)
 
-    async def _read_placements(self, live: ObservedObjects, *, refresh: bool) -> Mapping[str, Placement]:
+    async def _read_placements(self, inventory: Inventory, *, refresh: bool) -> Mapping[str, Placement]:
         """Read the state of the nodes on which unhealthy members and their volumes are located.
 
         Before the bootstrap, this is needed only if a pod is unschedulable, because its volume may be on a lost node.
         Healthy members have unready pods just after the bootstrap, and while a migration blocks writes (phase Fenced).
         The status then shows whether a member is unhealthy.
         """
-        status = live.cluster.status
+        status = inventory.cluster.status
         if status.phase in ("Creating", "Fenced") and all(member.healthy for member in status.members):
             return {}
-        pods = live.objects.pods.items()
+        pods = inventory.objects.pods.items()
         if status.bootstrap is None and not any(diagnose_scheduling(name, pod) for name, pod in pods):
             return {}
-        return await self._placements.observe(live.names, live.objects, refresh=refresh)
+        return await self._placements.observe(inventory.names, inventory.objects, refresh=refresh)
 
-    async def _query_members(self, live: ObservedObjects, recent: Responses | None = None) -> Responses:
+    async def _query_members(self, inventory: Inventory, recent: Responses | None = None) -> Responses:
         if recent is not None:
             return recent
-        answers = await self._members.query(live)
+        answers = await self._members.query(inventory)
         return Responses(answers, self._clock.monotonic())
 
-    async def _find_accepted_bindings(self, live: ObservedObjects, *, refresh: bool) -> tuple[str, ...] | None:
+    async def _find_accepted_bindings(self, inventory: Inventory, *, refresh: bool) -> tuple[str, ...] | None:
         """Read from the cache unless the cluster has the finalizer, because only its removal needs certainty."""
-        is_live = refresh and CLUSTER_FINALIZER in live.cluster.metadata.finalizers
+        is_live = refresh and CLUSTER_FINALIZER in inventory.cluster.metadata.finalizers
         try:
-            return await bindings.find_accepted_bindings(self._cache, self._watch_namespaces, live.raw, refresh=is_live)
+            return await bindings.find_accepted_bindings(
+                self._cache, self._watch_namespaces, inventory.raw, refresh=is_live
+            )
         except KubeError as error:
             log.info("bindings.list_failed", error=str(error))
             return None
 
-    async def _find_outdated_bindings(self, live: ObservedObjects, *, refresh: bool) -> tuple[str, ...]:
-        ca = parse_stored_ca("client", live.objects.secret_data(live.names.client_ca))
+    async def _find_outdated_bindings(self, inventory: Inventory, *, refresh: bool) -> tuple[str, ...]:
+        ca = parse_stored_ca("client", inventory.objects.secret_data(inventory.names.client_ca))
         if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
             return ()
         return await bindings.find_outdated_bindings(
             self._cache,
             self._watch_namespaces,
-            live.raw,
+            inventory.raw,
             trusted=ca.trust_bundle,
-            objects=live.objects,
+            objects=inventory.objects,
             refresh=refresh,
         )
 
-    async def _read_nodes(self, live: ObservedObjects) -> tuple[Node, ...] | None:
+    async def _read_nodes(self, inventory: Inventory) -> tuple[Node, ...] | None:
         """Return the nodes that were read with the objects, or retry if that read failed."""
-        return await self._placements.list_nodes() if live.nodes is None else live.nodes
+        return await self._placements.list_nodes() if inventory.nodes is None else inventory.nodes
 
-    async def _read_server_urls(self, live: ObservedObjects, *, refresh: bool) -> frozenset[str] | None:
+    async def _read_server_urls(self, inventory: Inventory, *, refresh: bool) -> frozenset[str] | None:
         """Return the bindings' etcd URLs if a member Service may be obsolete. None means not needed or unknown."""
-        access, objects = live.cluster.spec.access, live.objects
-        members = {member for service in objects.services if (member := live.names.member_of_service(service))}
+        access, objects = inventory.cluster.spec.access, inventory.objects
+        members = {member for service in objects.services if (member := inventory.names.member_of_service(service))}
         if not members or (access.member_exposure == "NodePort" and members <= objects.pods.keys()):
             return None
-        return await bindings.list_etcd_server_urls(self._cache, self._watch_namespaces, live.raw, refresh=refresh)
+        return await bindings.list_etcd_server_urls(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)

@@ -10,7 +10,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, Restored
+from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, LastRestore
 from etcd_operator.controllers.cluster.state.observation import Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of
@@ -70,7 +70,7 @@ class RestoreObserver:
         """
         key = (cluster.metadata.namespace, cluster.metadata.name)
         sections = (record.restored for record in _cluster_records(objects))
-        restored = next((item for item in sections if isinstance(item, Restored) and item.phase == "Starting"), None)
+        restored = next((item for item in sections if isinstance(item, LastRestore) and item.phase == "Starting"), None)
         if restored is None:
             self.forget(*key)
             return None
@@ -95,7 +95,7 @@ class RestoreObserver:
         if comparison := self._comparisons.pop((namespace, name), None):
             comparison[1].cancel()
 
-    async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int, restored: Restored) -> RestoredKeys:
+    async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int, restored: LastRestore) -> RestoredKeys:
         """Hash the keys on every member, and count the keys.
 
         A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc), so the members hash one at a

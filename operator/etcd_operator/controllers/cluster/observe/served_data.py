@@ -9,7 +9,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, PODS, STATEFULSETS
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses
 from etcd_operator.core.apiserver.served_data import (
     ApiServer,
@@ -33,17 +33,17 @@ MAX_FORMER_TENANTS = 256
 
 
 async def read_api_server_uses(
-    kube: Kube, cache: WatchCache, settings: Settings, live: ObservedObjects, *, refresh: bool
+    kube: Kube, cache: WatchCache, settings: Settings, inventory: Inventory, *, refresh: bool
 ) -> ApiServerUses:
     """Read the records of present and former tenants, unless the cluster has started already. Raises `KubeError`."""
-    if live.cluster.status.bootstrap is not None:
+    if inventory.cluster.status.bootstrap is not None:
         return ApiServerUses()
-    names, namespaces = live.names, binding_namespaces(live.raw, settings.watch_namespaces)
+    names, namespaces = inventory.names, binding_namespaces(inventory.raw, settings.watch_namespaces)
     reader = kube if refresh else cache
     markers = await _list_config_maps(reader, settings.lease_namespace, names)
     bootstraps = None if markers is None else marked_bootstraps(markers)
     without_records = ApiServerUses(bootstraps=bootstraps, marker_namespace=settings.lease_namespace)
-    if is_other_data_accepted(live.cluster):
+    if is_other_data_accepted(inventory.cluster):
         return without_records
     marked = {tenant for config_map in markers or () if (tenant := marked_tenant(config_map))}
     former_tenants = sorted(filter(_OBJECT_NAME.fullmatch, marked.difference(namespaces)))

@@ -13,11 +13,11 @@ from etcd_operator.controllers.cluster.resources.records import (
     AccessRecord,
     ClusterRecord,
     Hibernation,
+    LastRestore,
     MemberRecord,
+    PendingRestore,
     Recovery,
     Rendering,
-    Restore,
-    Restored,
     RevertedRollout,
     decode_record,
     encode_record,
@@ -94,8 +94,8 @@ class DesiredCluster:
     hibernation: Hibernation | None = None
     recovery: Recovery | None = None
     #: The restore before its cutover, and the last restore that reached its cutover.
-    restore: Restore | None = None
-    restored: Restored | None = None
+    restore: PendingRestore | None = None
+    restored: LastRestore | None = None
     #: The user's current `spec.accessControl.enabled`, and the progress of applying it.
     wants_access_control: bool = False
     access: AccessRecord | None = None

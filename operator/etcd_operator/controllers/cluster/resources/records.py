@@ -149,7 +149,7 @@ class Recovery:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Restore:
+class PendingRestore:
     """A restore or rollback before its cutover. It can be canceled, because no member serves its data yet.
 
     Attributes:
@@ -165,7 +165,7 @@ class Restore:
         unreadable_directories: The directories that a rollback could not read, as `member/directory`.
         staged_claim_uids: UIDs of the claims on which the data was staged, in the order of `members`.
         pod_uids: UIDs of the members' pods when Stopping began. Only these get a short grace period.
-        retained_directories: See `Restored`.
+        retained_directories: See `LastRestore`.
         highest_revision: The highest known revision of the current cluster.
         revision: The etcd revision in the backup's manifest. `latest_revision` and `keys` also come from the manifest.
             All three are 0 or `None` for a rollback.
@@ -216,7 +216,7 @@ class Restore:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Restored:
+class LastRestore:
     """The last restore or rollback that reached its cutover.
 
     Attributes:
@@ -304,8 +304,8 @@ class ClusterRecord:
     access: AccessRecord | None = None
     hibernation: Hibernation | None = None
     recovery: Annotated[Recovery | UnreadableSection, _FIRST_MATCH] | None = None
-    restore: Annotated[Restore | UnreadableSection, _FIRST_MATCH] | None = None
-    restored: Annotated[Restored | UnreadableSection, _FIRST_MATCH] | None = None
+    restore: Annotated[PendingRestore | UnreadableSection, _FIRST_MATCH] | None = None
+    restored: Annotated[LastRestore | UnreadableSection, _FIRST_MATCH] | None = None
 
     @cached_property
     def spec(self) -> EtcdClusterSpec:

@@ -272,8 +272,8 @@ class Observation:
     #: Objects that the API server mutated when they were applied, by kind and name. The value is the hash of the
     #: desired object and the resulting `write_version`. Applying these objects again would change nothing.
     accepted_mutations: Mapping[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
-    #: etcd's recent rejection of a membership change, or "" if a change may be attempted.
-    membership_refusal: str = ""
+    #: The error after which all requests to etcd pause briefly, or "" if they may be sent.
+    etcd_request_pause: str = ""
     #: How this operator process's last announced request to etcd ended.
     last_result: RequestResult | None = None
     #: Whether a pod is known to be saving or verifying a backup of this cluster.

@@ -8,7 +8,7 @@ import pytest
 from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, Resource
 from etcd_operator.controllers.cluster.controller.reconciler import ClusterMemory, EtcdClusterController
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects, PreviousRead
+from etcd_operator.controllers.cluster.observe.objects import Inventory, PreviousRead
 from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest
@@ -21,7 +21,7 @@ def observer_with(kube: Any) -> Observer:
     return Observer(make_context(kube))
 
 
-async def read_objects(observer: Observer, kube: Any) -> ObservedObjects:
+async def read_objects(observer: Observer, kube: Any) -> Inventory:
     return await observer.read_objects(await kube.get(ETCDCLUSTERS, "ns", "a"), PreviousRead())
 
 

@@ -7,7 +7,7 @@ from graphlib import TopologicalSorter
 import pytest
 
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import answer, down, make_desired, make_state, observation, with_answer, with_pod, with_spec
 
@@ -98,6 +98,6 @@ def test_old_data_is_deleted_while_a_member_lags() -> None:
 )
 def test_staging_blocks_only_what_cannot_help_it(action: Action, expected: OperationName | None) -> None:
     state = make_state(observation())
-    restore = Restore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
+    restore = PendingRestore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
     blocker = find_blocker(replace(state, desired=replace(state.desired, restore=restore)), action)
     assert (blocker.cause if blocker else None) is expected

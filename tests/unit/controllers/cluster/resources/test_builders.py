@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
 )
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import LastRestore, MemberRecord, PendingRestore
 from etcd_operator.controllers.cluster.resources.secrets import (
     client_endpoints,
     client_leaf,
@@ -327,8 +327,8 @@ def test_pod_finds_its_configuration_only_in_its_own_namespace(namespace: str, f
 
 @pytest.mark.parametrize(("repository", "image"), [("etcd:new", "etcd:old"), ("mirror/etcd", "mirror/etcd:v3.6.16")])
 def test_rollback_reads_old_data_with_the_version_that_wrote_it(repository: str, image: str) -> None:
-    restore = Restore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
-    restored = Restored(id="r", phase="Completed", since="", version="3.6.16", image="etcd:old")
+    restore = PendingRestore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
+    restored = LastRestore(id="r", phase="Completed", since="", version="3.6.16", image="etcd:old")
     target = StagingTarget(member="a-0", node="", image="agent", marker="")
     pod = rollback_pod(make_desired(image={"repository": repository}), restore, restored, target)
     source = next(item for item in pod["spec"]["initContainers"] if item["name"] == SOURCE_CONTAINER)

@@ -10,7 +10,7 @@ from datetime import timedelta
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Plan, Step
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import ObjectsByName
@@ -27,7 +27,7 @@ def record_desired_state(desired: DesiredCluster, reason: str) -> Plan:
     return Plan.of(Apply.of(config_map(desired), reason))
 
 
-def record_restore(desired: DesiredCluster, restore: Restore | None, reason: str) -> Plan:
+def record_restore(desired: DesiredCluster, restore: PendingRestore | None, reason: str) -> Plan:
     """Record the next state of a restore in the ConfigMap. `None` cancels the restore."""
     return record_desired_state(replace(desired, restore=restore), reason)
 

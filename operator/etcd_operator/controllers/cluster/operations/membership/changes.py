@@ -81,7 +81,7 @@ def member_for_requests(state: ClusterState) -> MemberState | None:
     members = state.membership
     if not state.desired.bootstrapped or not members.confirmed or members.list is None:
         return None
-    if state.observed.membership_refusal or _has_bootstrap_configuration(state):
+    if state.observed.etcd_request_pause or _has_bootstrap_configuration(state):
         return None
     return members.request_target
 
@@ -196,7 +196,7 @@ def plan_member_removal(
 
 def move_leader(state: ClusterState, leader: MemberState, excluded: Iterable[MemberState], reason: str) -> Plan | None:
     """Transfer leadership to the most advanced healthy voter not in `excluded`. Returns `None` if not possible now."""
-    if state.observed.membership_refusal:
+    if state.observed.etcd_request_pause:
         return None
     candidates = [member for member in state.membership.healthy if member not in tuple(excluded)]
     best = max(candidates, key=_raft_progress, default=None)
@@ -412,8 +412,8 @@ def describe_membership_change(state: ClusterState) -> str | None:
         parts.append(f"Waiting for the removal of {', '.join(unmanaged)}, which the operator did not add to etcd.")
     elif missing_members(state) and (stale_members := members_with_stale_list(state)):
         parts.append(f"Waiting for {', '.join(stale_members)}, whose member list may be outdated.")
-    if state.observed.membership_refusal:
-        parts.append(state.observed.membership_refusal)
+    if state.observed.etcd_request_pause:
+        parts.append(state.observed.etcd_request_pause)
     return sentences(*parts)
 
 

@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import (
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import copy_containers
 from etcd_operator.controllers.cluster.resources.config_map import RECOVERY_FILE
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.records import Recovery, Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore, Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH, stateful_set
 from etcd_operator.core.etcd.config import etcd_command
 from etcd_operator.core.helper.pod import Purpose, helper_pod
@@ -53,7 +53,7 @@ def bump_pod(desired: DesiredCluster, recovery: Recovery, image: str) -> Manifes
     """
     member = recovery.member
     template_hash = desired.hash_of(member)
-    copy = Restore(
+    copy = PendingRestore(
         id="",
         request_hash="",
         phase="Staging",

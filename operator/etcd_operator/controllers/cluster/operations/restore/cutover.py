@@ -26,7 +26,7 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
 from etcd_operator.controllers.cluster.operations.restore.volumes import describe_cutover_blocker
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import record_new_cluster_id
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.records import MemberRecord, Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import LastRestore, MemberRecord, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.alarms import has_restored_alarms
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -57,7 +57,7 @@ def cut_over_to_restored_data(state: ClusterState) -> Plan | None:
     return None
 
 
-def fail_if_forbidden(state: ClusterState, restore: Restore, request: RestoreRequest) -> Plan | None:
+def fail_if_forbidden(state: ClusterState, restore: PendingRestore, request: RestoreRequest) -> Plan | None:
     """End a restore or rollback before its switch, if its consent has ended or a fence now forbids it."""
     ended = consent_problem(state, request)
     problem = ended.message if ended else fence_problem(state, request)
@@ -68,7 +68,7 @@ def fail_if_forbidden(state: ClusterState, restore: Restore, request: RestoreReq
     return record_restore(state.desired, failed, f"The {operation} failed. {problem}")
 
 
-def _stop_members(state: ClusterState, restore: Restore) -> Plan:
+def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
     """Stop the members, and switch once all pods are gone. Until then, the request can be withdrawn."""
     desired, request = state.desired, pending_restore_request(state)
     if request is None or hash_restore_request(request) != restore.request_hash:
@@ -100,7 +100,7 @@ def _stop_members(state: ClusterState, restore: Restore) -> Plan:
     )
 
 
-def _scale_to_zero(state: ClusterState, restore: Restore, scale_steps: tuple[Step, ...]) -> Plan:
+def _scale_to_zero(state: ClusterState, restore: PendingRestore, scale_steps: tuple[Step, ...]) -> Plan:
     """Scale the StatefulSet to zero, and delete its pods with a short grace period at the same time.
 
     A member whose peers stop with it takes up to 14 s to exit (observed with open watches). Killing it loses nothing,
@@ -119,7 +119,7 @@ def _scale_to_zero(state: ClusterState, restore: Restore, scale_steps: tuple[Ste
     return with_checks(state, Plan(steps=(*deletions, *scale_steps)), checks)
 
 
-def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredCluster:
+def _cluster_after_cutover(state: ClusterState, restore: PendingRestore) -> DesiredCluster:
     """Return the restored cluster. etcdutl derived its cluster and member IDs from the names, addresses and token."""
     desired, now = state.desired, timestamp(state.observed.at)
     new = replace(desired, bootstrap_id=restore.directory_id, members=restore.members)
@@ -131,7 +131,7 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
         for member in restore.members
     }
     spec = desired.with_spec_of(template_hash).spec
-    restored = Restored(
+    restored = LastRestore(
         id=restore.id,
         phase="Switching",
         since=now,
@@ -164,7 +164,7 @@ def _cluster_after_cutover(state: ClusterState, restore: Restore) -> DesiredClus
     )
 
 
-def _fences_to_disarm(desired: DesiredCluster, restore: Restore) -> tuple[str, ...]:
+def _fences_to_disarm(desired: DesiredCluster, restore: PendingRestore) -> tuple[str, ...]:
     """Return the fences in the staged data that the operator must disarm after the cutover.
 
     An ordinary restore disarms all fences, and a restore for a migration disarms none. A rollback disarms them only if
@@ -175,7 +175,7 @@ def _fences_to_disarm(desired: DesiredCluster, restore: Restore) -> tuple[str, .
     return () if restore.for_migration else restore.fences
 
 
-def _new_history_entries(state: ClusterState, restore: Restore) -> set[str]:
+def _new_history_entries(state: ClusterState, restore: PendingRestore) -> set[str]:
     """Return the entries that switching to the restored data adds to the restore history."""
     desired = state.desired
     entries = {restore.key}
@@ -204,7 +204,7 @@ def _common_template_hash(desired: DesiredCluster) -> str:
     return hashes.pop() if len(hashes) == 1 else ""
 
 
-def _start_restored_members(state: ClusterState, restored: Restored) -> Plan:
+def _start_restored_members(state: ClusterState, restored: LastRestore) -> Plan:
     """Start the restored members once all records have the new cluster ID."""
     if pending := record_new_cluster_id(state, "Switching to the restored data."):
         return pending
@@ -264,7 +264,7 @@ def _is_key_count_implausible(count: int, expected_count: int, *, revisions: int
     return count > expected_count + slack or (count < expected_count - slack and (not revisions or not count))
 
 
-def _was_counted_at_restore_revision(key_report: RestoredKeys, restored: Restored) -> bool:
+def _was_counted_at_restore_revision(key_report: RestoredKeys, restored: LastRestore) -> bool:
     """Whether the keys were counted at the revision that the restore marked as compacted.
 
     After a later compaction, the count includes client writes and says nothing about the backup.

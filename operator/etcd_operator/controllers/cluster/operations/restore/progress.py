@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.operations.restore.volumes import (
     describe_unrelated_backup,
     staging_volumes,
 )
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.state.fence import migration_fences
@@ -161,7 +161,7 @@ def reported_history(state: ClusterState, current: RestoreProgress | None) -> tu
     return tuple(sorted(history)) or None
 
 
-def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestoreProgress:
+def _progress_before_cutover(state: ClusterState, restore: PendingRestore) -> RestoreProgress:
     problem = None
     if restore.phase == "Stopping":
         phase: RestorePhase = "Stopping"
@@ -184,11 +184,11 @@ def _progress_before_cutover(state: ClusterState, restore: Restore) -> RestorePr
     return result.model_copy(update={"error": problem})
 
 
-def _describe_data(restore: Restore | Restored) -> str:
+def _describe_data(restore: PendingRestore | LastRestore) -> str:
     return "the pre-restore data" if restore.rollback else "the restored data"
 
 
-def _progress_after_cutover(state: ClusterState, restored: Restored) -> RestoreProgress:
+def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> RestoreProgress:
     revision, rollback = restored.revision, restored.rollback
     match restored.phase:
         case "Completed" if rollback:
@@ -224,7 +224,7 @@ def _describe_second_outage(state: ClusterState) -> str | None:
     return "A short outage follows, because the only member restarts to end the watches of clients that lost access."
 
 
-def _starting_message(state: ClusterState, restored: Restored) -> str:
+def _starting_message(state: ClusterState, restored: LastRestore) -> str:
     members = state.membership
     if delay := cutover_delay_message(state):
         return delay

@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.operations.restore.volumes import (
     next_retry_time,
     staging_volumes,
 )
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_serving
 from etcd_operator.core.backup.store_access import StoreAccess, store_access
@@ -38,7 +38,7 @@ def backup_access(state: ClusterState, location: BackupLocation) -> StoreAccess 
     return relay_access(state.desired, pod.raw, location.stored_name)
 
 
-def create_relay(state: ClusterState, restore: Restore, location: BackupLocation) -> tuple[Step, ...]:
+def create_relay(state: ClusterState, restore: PendingRestore, location: BackupLocation) -> tuple[Step, ...]:
     """Return the step that creates the relay pod, unless it exists."""
     if find_relay_pod(state) is not None:
         return ()

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 
 from etcd_operator.api.cluster.restore import BackupSource, RestoreRequest
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, Restore
+from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -174,7 +174,7 @@ def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
     return None
 
 
-def describe_unconfirmed_fence(state: ClusterState, restore: Restore) -> str | None:
+def describe_unconfirmed_fence(state: ClusterState, restore: PendingRestore) -> str | None:
     """Describe why the cutover must wait for a quorum, or return `None` if it need not.
 
     A restore for a migration and its rollback both require a fence. Only a quorum can confirm that the fence has not

@@ -25,7 +25,7 @@ from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     rollback_pod,
 )
 from etcd_operator.controllers.cluster.operations.restore.volumes import MAX_STAGING_RETRY_DELAY, StagingVolume
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
@@ -48,26 +48,26 @@ class DataSource(ABC):
         """Return the members whose volumes can be staged. The others join the restored cluster later."""
 
     @abstractmethod
-    def begin(self, restore: Restore) -> Plan:
+    def begin(self, restore: PendingRestore) -> Plan:
         """Record a new restore, which has no revision bump yet."""
 
-    def is_located(self, restore: Restore) -> bool:
+    def is_located(self, restore: PendingRestore) -> bool:
         """Whether it is known which data to stage. Until then, the staging pods only gather facts for `locate`."""
         return True
 
-    def locate(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def locate(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         """Record which data to stage, or return `None` while more staging pods must report."""
         return None
 
     @abstractmethod
-    def create_pods(self, restore: Restore, targets: list[StagingTarget]) -> tuple[Step, ...]:
+    def create_pods(self, restore: PendingRestore, targets: list[StagingTarget]) -> tuple[Step, ...]:
         """Return the steps that create these staging pods, or else the steps that must precede them."""
 
     @abstractmethod
-    def check(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def check(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         """Fail the restore or stage again if the staged data is unusable. Return `None` if nothing is wrong so far."""
 
-    def after_failure(self, restore: Restore) -> Plan | None:
+    def after_failure(self, restore: PendingRestore) -> Plan | None:
         """Return what follows the phase Failed. By default, the request has ended."""
         return None
 
@@ -87,14 +87,14 @@ class Backup(DataSource):
             and state.observed.placement_of(member).volume_node_state is not NodeAvailability.GONE
         )
 
-    def begin(self, restore: Restore) -> Plan:
+    def begin(self, restore: PendingRestore) -> Plan:
         reason = f"Staging the backup on the volumes of {', '.join(restore.members)}."
         return record_restore(self.state.desired, self._with_revisions(restore), reason)
 
-    def _with_revisions(self, restore: Restore) -> Restore:
+    def _with_revisions(self, restore: PendingRestore) -> PendingRestore:
         return _with_bump(self.state, restore, self.request.revision or 0)
 
-    def create_pods(self, restore: Restore, targets: list[StagingTarget]) -> tuple[Step, ...]:
+    def create_pods(self, restore: PendingRestore, targets: list[StagingTarget]) -> tuple[Step, ...]:
         state, location, decryption = self.state, self.request.location, self.request.decryption
         if location is None:
             return ()
@@ -111,7 +111,7 @@ class Backup(DataSource):
             for target in targets
         )
 
-    def check(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def check(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         mismatch = self._describe_mismatch(volumes)
         if mismatch is None and (correction := self._correct_revisions(restore, volumes)):
             return correction
@@ -129,7 +129,7 @@ class Backup(DataSource):
         )
         return record_restore(self.state.desired, failed, f"The restore failed. {problem}")
 
-    def _correct_revisions(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def _correct_revisions(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         return _correct_bump(self.state, restore, volumes)
 
     def _describe_mismatch(self, volumes: list[StagingVolume]) -> str | None:
@@ -151,7 +151,7 @@ class Backup(DataSource):
 class InitialBackup(Backup):
     """The backup in `spec.bootstrap.from`."""
 
-    def after_failure(self, restore: Restore) -> Plan | None:
+    def after_failure(self, restore: PendingRestore) -> Plan | None:
         """Retry after a delay. The cluster has no other data, and the store may work again."""
         now = self.state.observed.at
         if restore.incompatible or now - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
@@ -163,10 +163,10 @@ class InitialBackup(Backup):
 class MigrationCopy(Backup):
     """An exact copy of a fenced etcd. It keeps its fence and its revisions, so it has no revision bump."""
 
-    def _with_revisions(self, restore: Restore) -> Restore:
+    def _with_revisions(self, restore: PendingRestore) -> PendingRestore:
         return replace(restore, for_migration=True, assumed_revision=self.request.revision or 0)
 
-    def _correct_revisions(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def _correct_revisions(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         return None
 
     def _describe_mismatch(self, volumes: list[StagingVolume]) -> str | None:
@@ -185,7 +185,7 @@ class PreRestoreData(DataSource):
     def members(self) -> tuple[str, ...]:
         return tuple(rollback_sources(self.state))
 
-    def begin(self, restore: Restore) -> Plan:
+    def begin(self, restore: PendingRestore) -> Plan:
         desired = self.state.desired
         revision = desired.restored.revision_before if desired.restored else self.request.revision or 0
         rollback = _with_bump(self.state, replace(restore, rollback=True), revision)
@@ -193,10 +193,10 @@ class PreRestoreData(DataSource):
             rollback = replace(rollback, unreadable_directories=earlier.unreadable_directories, problem=earlier.problem)
         return record_restore(desired, rollback, f"Comparing the pre-restore logs of {', '.join(restore.members)}.")
 
-    def is_located(self, restore: Restore) -> bool:
+    def is_located(self, restore: PendingRestore) -> bool:
         return bool(restore.source)
 
-    def locate(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def locate(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         """Compare the retained logs. The most advanced log among a majority contains every acknowledged write."""
         state, restored = self.state, self.state.desired.restored
         directories = restored.retained_directories if restored else ()
@@ -215,7 +215,7 @@ class PreRestoreData(DataSource):
         reason = f"Staging the pre-restore data of {member}, which has the latest log."
         return record_restore(ordered, selection, reason)
 
-    def create_pods(self, restore: Restore, targets: list[StagingTarget]) -> tuple[Step, ...]:
+    def create_pods(self, restore: PendingRestore, targets: list[StagingTarget]) -> tuple[Step, ...]:
         desired = self.state.desired
         if not self.is_located(restore):
             directories = rollback_sources(self.state)
@@ -230,13 +230,13 @@ class PreRestoreData(DataSource):
             return ()
         return tuple(_stage(rollback_pod(desired, restore, desired.restored, target), target) for target in targets)
 
-    def check(self, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+    def check(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         if correction := _correct_bump(self.state, restore, volumes):
             return correction
         problem = next((volume.problem for volume in volumes if volume.permanent), None)
         return self._use_next_directory(restore, problem) if problem else None
 
-    def _use_next_directory(self, restore: Restore, problem: str) -> Plan:
+    def _use_next_directory(self, restore: PendingRestore, problem: str) -> Plan:
         """Use the next member's data because the current one is unreadable. Fail the rollback if none is left."""
         state, desired, member = self.state, self.state.desired, restore.members[0]
         restore = replace(
@@ -267,11 +267,11 @@ def _stage(pod: Manifest, target: StagingTarget) -> Apply:
     return Apply.of(pod, f"Staging the restored data on the volume of {target.member}.")
 
 
-def _with_bump(state: ClusterState, restore: Restore, revision: int) -> Restore:
+def _with_bump(state: ClusterState, restore: PendingRestore, revision: int) -> PendingRestore:
     return replace(restore, revision_bump=bump_for(state, revision), assumed_revision=revision)
 
 
-def _correct_bump(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> Plan | None:
+def _correct_bump(state: ClusterState, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
     """Stage the data again if the revision bump turns out to be too large or too small."""
     revision = max((volume.backup.revision for volume in volumes if volume.backup), default=restore.assumed_revision)
     uses_default = state.observed.cluster.spec.recovery.revision_bump is None

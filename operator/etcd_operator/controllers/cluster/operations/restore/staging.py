@@ -46,7 +46,7 @@ from etcd_operator.controllers.cluster.operations.restore.volumes import (
     staging_volumes,
 )
 from etcd_operator.controllers.cluster.operations.storage.retention import reserve_directory
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.timestamps import timestamp
@@ -95,7 +95,7 @@ def _begin(state: ClusterState, source: DataSource) -> Plan | None:
         return Plan(waiting="The restore cannot start. No volume is usable.")
     if not state.observed.agent_image:
         return Plan(waiting="The restore cannot start. The agent image is unknown. Set AGENT_IMAGE on the operator.")
-    restore = Restore(
+    restore = PendingRestore(
         id=source.request.id,
         request_hash=hash_restore_request(source.request),
         phase="Staging",
@@ -106,7 +106,7 @@ def _begin(state: ClusterState, source: DataSource) -> Plan | None:
     return source.begin(restore)
 
 
-def _stage_volumes(state: ClusterState, source: DataSource, restore: Restore) -> Plan:
+def _stage_volumes(state: ClusterState, source: DataSource, restore: PendingRestore) -> Plan:
     """Reserve and stage the directory on each volume. Start the cutover once all volumes have the same data."""
     volumes = staging_volumes(state, restore)
     progress = describe_staging(state, restore, volumes)
@@ -126,7 +126,7 @@ def _stage_volumes(state: ClusterState, source: DataSource, restore: Restore) ->
     return _begin_cutover(state, restore, volumes)
 
 
-def _reserve_directories(restore: Restore, volumes: list[StagingVolume]) -> tuple[Step, ...]:
+def _reserve_directories(restore: PendingRestore, volumes: list[StagingVolume]) -> tuple[Step, ...]:
     """List the new directory on each claim before it exists, so that it is deleted if the restore never uses it."""
     return tuple(
         Annotate.of(volume.claim, "Reserving a directory for the restored data.", annotations=reservation)
@@ -136,7 +136,7 @@ def _reserve_directories(restore: Restore, volumes: list[StagingVolume]) -> tupl
 
 
 def _create_pods(
-    state: ClusterState, source: DataSource, restore: Restore, volumes: list[StagingVolume]
+    state: ClusterState, source: DataSource, restore: PendingRestore, volumes: list[StagingVolume]
 ) -> tuple[Step, ...]:
     """Create the missing staging pods. Wait while a cleanup pod exists, as it may delete data that a rollback reads."""
     pods = state.observed.objects.other_pods
@@ -155,7 +155,7 @@ def _create_pods(
     return source.create_pods(restore, targets) if targets else ()
 
 
-def describe_staging(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> str:
+def describe_staging(state: ClusterState, restore: PendingRestore, volumes: list[StagingVolume]) -> str:
     """Describe the staging progress and anything that blocks it."""
     done = sum(volume.done for volume in volumes)
     members_by_problem: dict[str, list[str]] = {}
@@ -174,7 +174,7 @@ def describe_staging(state: ClusterState, restore: Restore, volumes: list[Stagin
     return sentences(f"{operation}: {progress}.", *problems, *blockers, warning)
 
 
-def _begin_cutover(state: ClusterState, restore: Restore, volumes: list[StagingVolume]) -> Plan:
+def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan:
     """Enter the Stopping state, or stage again if the volumes received different backups."""
     backups: set[DownloadedBackup] = {volume.backup for volume in volumes if volume.backup}
     if len(backups) > 1:

@@ -20,7 +20,7 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import (
     with_volume_settings,
 )
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.resources.records import Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import StoreAccess
 from etcd_operator.core.etcd.config import etcd_command
@@ -62,7 +62,7 @@ class StagingTarget:
 
 def build_staging_pod(
     desired: DesiredCluster,
-    restore: Restore,
+    restore: PendingRestore,
     access: StoreAccess,
     target: StagingTarget,
     *,
@@ -89,7 +89,9 @@ def rollback_log_pod(desired: DesiredCluster, source: str, target: StagingTarget
     return _pod(desired, target, [log_reader(desired, target.image, source)])
 
 
-def rollback_pod(desired: DesiredCluster, restore: Restore, restored: Restored, target: StagingTarget) -> Manifest:
+def rollback_pod(
+    desired: DesiredCluster, restore: PendingRestore, restored: LastRestore, target: StagingTarget
+) -> Manifest:
     """Build the pod that stages the data from before `restored`, with the etcd version that served that data."""
     spec = desired.spec
     if restored.version not in ("", spec.version):
@@ -99,7 +101,7 @@ def rollback_pod(desired: DesiredCluster, restore: Restore, restored: Restored, 
 
 
 def copy_containers(
-    desired: DesiredCluster, restore: Restore, source_spec: EtcdClusterSpec, member: str, image: str
+    desired: DesiredCluster, restore: PendingRestore, source_spec: EtcdClusterSpec, member: str, image: str
 ) -> list[Manifest]:
     """Build the containers that copy a data directory to a new one with a higher revision.
 
@@ -127,7 +129,7 @@ def copy_containers(
     ]
 
 
-def _restore_containers(desired: DesiredCluster, restore: Restore, member: str, image: str) -> list[Manifest]:
+def _restore_containers(desired: DesiredCluster, restore: PendingRestore, member: str, image: str) -> list[Manifest]:
     """Build the containers that turn the snapshot into a data directory."""
     return [
         volume_etcd_container(desired, RESTORE_CONTAINER, _restore_command(desired, restore, member)),
@@ -151,7 +153,7 @@ def _pod(
     return pod
 
 
-def _restore_command(desired: DesiredCluster, restore: Restore, member: str) -> list[str]:
+def _restore_command(desired: DesiredCluster, restore: PendingRestore, member: str) -> list[str]:
     """Build the etcdutl command. `--mark-compacted` forces clients that watch an older revision to list again.
 
     A migration's copy keeps its revisions and history, so that the clients of its source can continue their watches.
@@ -182,7 +184,7 @@ def _snapshot_path(desired: DesiredCluster, directory_id: str) -> str:
 
 
 def _stage_container(
-    desired: DesiredCluster, restore: Restore, image: str, name: str, subcommand: str, *flags: str
+    desired: DesiredCluster, restore: PendingRestore, image: str, name: str, subcommand: str, *flags: str
 ) -> Manifest:
     arguments = [subcommand, desired.names.data_root, restore.directory_id, *flags]
     return volume_agent_container(desired, name, image, arguments)

@@ -8,7 +8,7 @@ from etcd_operator.controllers.cluster.operations.common.helper_pods import diag
 from etcd_operator.controllers.cluster.operations.restore.request import hash_restore_request
 from etcd_operator.controllers.cluster.operations.restore.rollback import diagnose_rollback_pod
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import FETCH_CONTAINER, FINISH_CONTAINER
-from etcd_operator.controllers.cluster.resources.records import Restore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
@@ -71,17 +71,17 @@ class StagingVolume:
     fences: tuple[str, ...] = ()
 
 
-def staging_pod_mark(restore: Restore, claim: Claim) -> str:
+def staging_pod_mark(restore: PendingRestore, claim: Claim) -> str:
     """Return the annotation value that ties a staging pod to this restore attempt and this claim."""
     return f"{restore.directory_id}/{claim.uid}"
 
 
-def staging_volumes(state: ClusterState, restore: Restore) -> list[StagingVolume]:
+def staging_volumes(state: ClusterState, restore: PendingRestore) -> list[StagingVolume]:
     """Return the staging progress of every volume that the restore uses."""
     return [staging_volume_of(state, restore, member) for member in restore.members]
 
 
-def staging_volume_of(state: ClusterState, restore: Restore, member: str) -> StagingVolume:
+def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str) -> StagingVolume:
     """Return the staging progress of a member's volume."""
     names, objects = state.desired.names, state.observed.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.staging_pod(member))
@@ -141,7 +141,7 @@ def describe_unrelated_backup(state: ClusterState) -> str | None:
     return next(filter(None, refusals), None)
 
 
-def next_retry_time(pod: Pod, restore: Restore, now: datetime) -> datetime:
+def next_retry_time(pod: Pod, restore: PendingRestore, now: datetime) -> datetime:
     """Return when a failed staging or relay pod may be replaced."""
     finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
     last = pod.plausible_time(max(filter(None, finish_times), default=None), now)

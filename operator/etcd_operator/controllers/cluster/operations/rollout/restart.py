@@ -291,7 +291,7 @@ def pad_raft_log(state: ClusterState) -> Plan | None:
     report = leader.report if leader else None
     if leader is None or report is None or not state.membership.confirmed or report.raft_applied_index >= index:
         return None
-    if state.observed.membership_refusal:
+    if state.observed.etcd_request_pause:
         return None
     entries = index - report.raft_applied_index
     reason = (

@@ -86,7 +86,7 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     base = DesiredCluster(
         names=observed.names,
         uid=observed.cluster.metadata.uid,
-        spec=_with_live_fields(observed, spec, bootstrapped=bool(evidence.cluster_id)),
+        spec=_with_immediate_fields(observed, spec, bootstrapped=bool(evidence.cluster_id)),
         applied_spec=applied_spec_json(spec),
         template_hash=template_hash,
         stateful_set_hash=template_hash,
@@ -329,7 +329,9 @@ def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
     return with_initial_hash(desired)
 
 
-def _with_live_fields(observed: Observation, running_spec: EtcdClusterSpec, *, bootstrapped: bool) -> EtcdClusterSpec:
+def _with_immediate_fields(
+    observed: Observation, running_spec: EtcdClusterSpec, *, bootstrapped: bool
+) -> EtcdClusterSpec:
     """Update the running spec with the user's fields that need no restart. After bootstrap, they include `members`.
 
     The volume size comes from the immutable claim template. The user's size applies when the StatefulSet is recreated.

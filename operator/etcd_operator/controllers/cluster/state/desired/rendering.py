@@ -31,7 +31,7 @@ from etcd_operator.core.helper.settings import cluster_helper_problems
 #: The fields of the applied spec. All other fields take effect immediately.
 APPLIED_SPEC_FIELDS = ("members", "version", "image", "storage", "resources", "options", "tls", "podTemplate")
 #: The paths within those fields that also take effect immediately.
-LIVE_PATHS = (
+IMMEDIATE_PATHS = (
     ("storage", "deletionPolicy"),
     ("tls", "client", "extraSANs"),
     ("tls", "client", "rotationGracePeriod"),
@@ -147,7 +147,7 @@ def target_spec(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> EtcdClu
 def _applied_fields(spec: EtcdClusterSpec) -> dict[str, Any]:
     full = spec.model_dump(by_alias=True, exclude_none=True, mode="json")
     fields = {name: full[name] for name in APPLIED_SPEC_FIELDS if name in full}
-    for *parents, last in LIVE_PATHS:
+    for *parents, last in IMMEDIATE_PATHS:
         section: Any = fields
         for parent in parents:
             section = section.get(parent, {})

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 from etcd_operator.controllers.cluster.resources.records import (
     ClusterRecord,
+    LastRestore,
+    PendingRestore,
     Recovery,
-    Restore,
-    Restored,
     decode_record,
 )
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -70,7 +70,7 @@ def stored_records(observed: Observation) -> list[ClusterRecord]:
     return [record for manifest in record_objects(observed) if (record := read_cluster_record(manifest))]
 
 
-def recorded_operations(observed: Observation) -> tuple[Recovery | None, Restore | None, Restored | None]:
+def recorded_operations(observed: Observation) -> tuple[Recovery | None, PendingRestore | None, LastRestore | None]:
     """Return the recovery and restore sections. An unreadable one is `None`, and `preflight` blocks its operations."""
     copies = stored_records(observed)
     if not copies:
@@ -80,8 +80,8 @@ def recorded_operations(observed: Observation) -> tuple[Recovery | None, Restore
     restored = newest.restored or copies[-1].restored
     return (
         newest.recovery if isinstance(newest.recovery, Recovery) else None,
-        newest.restore if isinstance(newest.restore, Restore) else None,
-        restored if isinstance(restored, Restored) else None,
+        newest.restore if isinstance(newest.restore, PendingRestore) else None,
+        restored if isinstance(restored, LastRestore) else None,
     )
 
 

@@ -165,7 +165,7 @@ def test_no_member_is_added_while_a_learner_may_have_stale_list() -> None:
 
 
 def test_rejected_membership_change_does_not_block_other_rules() -> None:
-    observed = replace(with_spec(observation(), members=5), membership_refusal="etcd asks to wait")
+    observed = replace(with_spec(observation(), members=5), etcd_request_pause="etcd asks to wait")
     plan = plan_for(without(observed, "disruption_budgets"))
     assert plan.rule == "sync_supporting_objects"
     assert plan_for(observed).waiting.endswith("etcd asks to wait.")

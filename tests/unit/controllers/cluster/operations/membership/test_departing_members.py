@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
-from etcd_operator.controllers.cluster.observe.objects import ObservedObjects
+from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome, Plan
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -46,7 +46,7 @@ async def probe_terminating(observed: Observation, client: EtcdClient, *terminat
         new_pod["status"]["podIP"] = member
         new_pod["status"]["containerStatuses"][0]["started"] = True
         observed = with_object(observed, "pods", new_pod)
-    live = cast(ObservedObjects, SimpleNamespace(names=NAMES, objects=observed.objects))
+    live = cast(Inventory, SimpleNamespace(names=NAMES, objects=observed.objects))
     return replace(observed, answers=await MemberObserver(make_context(None, etcd=client)).query(live))
 
 

@@ -20,7 +20,7 @@ from etcd_operator.controllers.cluster.operations.restore.staging import stage_r
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
-from etcd_operator.controllers.cluster.resources.records import Restore, Restored
+from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability, Observation, Placement, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.volumes import volume_annotations
@@ -390,7 +390,7 @@ def restored(**record: Any) -> Observation:
     fields: dict[str, Any] = {"id": "one", "phase": "Starting", "since": BOOTSTRAP_TIME, "previous_cluster_id": "abc"}
     fields |= {"revision": 40, "latest_revision": 40}
     desired = replace(
-        make_desired(), restored=Restored(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
+        make_desired(), restored=LastRestore(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
     )
     observed = _with_record(with_restore_request(observation()), desired)
     for claim in observed.objects.claims:
@@ -523,7 +523,7 @@ def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
     observed = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
     request = requested_restore(make_state(observed))
     assert request
-    failed = Restore(
+    failed = PendingRestore(
         id=request.id,
         request_hash=hash_restore_request(request),
         phase="Failed",

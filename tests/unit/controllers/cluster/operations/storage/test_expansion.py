@@ -382,7 +382,7 @@ def test_a_member_that_cannot_run_for_another_reason_keeps_its_volume() -> None:
         lambda seen: with_answer(seen, "a-2", no_response()),
         lambda seen: with_answer(seen, "a-1", no_response()),
         lambda seen: with_object(seen, "pods", pod("a-2", ready=False)),
-        lambda seen: replace(seen, membership_refusal="unhealthy cluster"),
+        lambda seen: replace(seen, etcd_request_pause="unhealthy cluster"),
         lambda seen: with_spec(seen, options={"extra": {"no-such-thing": 1}}),
         lambda seen: with_spec(seen, options={"snapshotCount": 5000}),
         lambda seen: with_spec(seen, members=5),
