@@ -14,8 +14,8 @@ from typing import Any, get_args
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.controllers.cluster.operations.order import derive_state
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.records import MemberRecord
@@ -32,8 +32,8 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import pod_disruption_budget, stateful_set
+from etcd_operator.controllers.cluster.state.applied.rendering import applied_spec_json, with_initial_hash
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.rendering import applied_spec_json, with_initial_hash
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Member, MemberList, MemberProbe, MemberReport
@@ -65,10 +65,10 @@ def etcd_cluster(*, members: int = 3, status: Mapping[str, Any] | None = None, *
     return EtcdCluster.model_validate(manifest)
 
 
-def make_desired(*, cluster_id: str | None = "", bootstrap_id: str = BOOTSTRAP_ID, **spec: Any) -> DesiredCluster:
+def make_applied(*, cluster_id: str | None = "", bootstrap_id: str = BOOTSTRAP_ID, **spec: Any) -> AppliedCluster:
     """Build the desired state. `cluster_id` is computed if "", and None means that the bootstrap is not recorded."""
     wanted = EtcdClusterSpec.model_validate({"members": 3, **NO_PROXY, **spec})
-    desired = DesiredCluster(
+    applied = AppliedCluster(
         names=NAMES,
         uid=UID,
         spec=wanted,
@@ -76,16 +76,16 @@ def make_desired(*, cluster_id: str | None = "", bootstrap_id: str = BOOTSTRAP_I
         members=NAMES.members(wanted.members),
         bootstrap_id=bootstrap_id,
     )
-    desired = with_initial_hash(desired)
+    applied = with_initial_hash(applied)
     if cluster_id is None:
-        return desired
+        return applied
     member_records = {
-        member: MemberRecord(directory_id=bootstrap_id, member_id=f"{member_id(desired, member):x}")
-        for member in desired.members
+        member: MemberRecord(directory_id=bootstrap_id, member_id=f"{member_id(applied, member):x}")
+        for member in applied.members
     }
     return replace(
-        desired,
-        cluster_id=cluster_id or desired.initial_cluster_id,
+        applied,
+        cluster_id=cluster_id or applied.initial_cluster_id,
         recorded_at=BOOTSTRAP_TIME,
         member_records=member_records,
     )
@@ -102,14 +102,14 @@ def observation(
     *, members: int = 3, recorded: bool = True, status: Mapping[str, Any] | None = None, **spec: Any
 ) -> Observation:
     """Build a healthy cluster. With `recorded=False`, all members have joined but the bootstrap is not recorded."""
-    desired = make_desired(members=members, cluster_id="" if recorded else None, **spec)
-    proof = {"bootstrap": {"clusterID": desired.cluster_id, "id": BOOTSTRAP_ID, "recordedAt": BOOTSTRAP_TIME}}
+    applied = make_applied(members=members, cluster_id="" if recorded else None, **spec)
+    proof = {"bootstrap": {"clusterID": applied.cluster_id, "id": BOOTSTRAP_ID, "recordedAt": BOOTSTRAP_TIME}}
     return Observation(
         at=NOW,
         cluster=etcd_cluster(members=members, status={**(proof if recorded else {}), **(status or {})}, **spec),
         names=NAMES,
-        objects=_objects(desired),
-        answers={member: answer(desired, member) for member in desired.members},
+        objects=_objects(applied),
+        answers={member: answer(applied, member) for member in applied.members},
         fresh_directory_id=FRESH_BOOTSTRAP_ID,
         fresh_login=LOGIN,
     )
@@ -219,36 +219,36 @@ def with_warning_event(observed: Observation, kind: str, name: str, reason: str,
 # --- member responses -------------------------------------------------------------------------------------------------
 
 
-def member_id(desired: DesiredCluster, member: str) -> int:
-    return 0x10 + desired.members.index(member)
+def member_id(applied: AppliedCluster, member: str) -> int:
+    return 0x10 + applied.members.index(member)
 
 
 def member_list(
-    desired: DesiredCluster, *, unpublished: Iterable[str] = (), learners: Iterable[str] = ()
+    applied: AppliedCluster, *, unpublished: Iterable[str] = (), learners: Iterable[str] = ()
 ) -> MemberList:
     """Build etcd's member list. Initial members always have a name, but client URLs only after publishing them."""
     return MemberList(
-        cluster_id=int(desired.cluster_id or desired.initial_cluster_id, 16),
+        cluster_id=int(applied.cluster_id or applied.initial_cluster_id, 16),
         members=tuple(
             Member(
-                id=member_id(desired, member),
+                id=member_id(applied, member),
                 name=member,
-                peer_urls=(desired.peer_url(member),),
-                client_urls=() if member in unpublished else (desired.client_url(member),),
+                peer_urls=(applied.peer_url(member),),
+                client_urls=() if member in unpublished else (applied.client_url(member),),
                 is_learner=member in learners,
             )
-            for member in desired.members
+            for member in applied.members
         ),
     )
 
 
-def answer(desired: DesiredCluster, member: str, *, listed: MemberList | None = None, **report: Any) -> MemberProbe:
+def answer(applied: AppliedCluster, member: str, *, listed: MemberList | None = None, **report: Any) -> MemberProbe:
     """Build a healthy response in which the first member is the leader. `report` overrides MemberReport fields."""
     fields = {
-        "cluster_id": int(desired.cluster_id or desired.initial_cluster_id, 16),
-        "member_id": member_id(desired, member),
-        "version": desired.spec.version,
-        "leader_id": member_id(desired, desired.members[0]),
+        "cluster_id": int(applied.cluster_id or applied.initial_cluster_id, 16),
+        "member_id": member_id(applied, member),
+        "version": applied.spec.version,
+        "leader_id": member_id(applied, applied.members[0]),
         "is_learner": False,
         "raft_index": 100,
         "raft_applied_index": 100,
@@ -259,7 +259,7 @@ def answer(desired: DesiredCluster, member: str, *, listed: MemberList | None = 
     }
     return MemberProbe(
         status=MemberReport(**{**fields, **report}),
-        members=listed or member_list(desired),
+        members=listed or member_list(applied),
         linearizable=True,
         error=None,
         asked_at=NOW,
@@ -325,53 +325,53 @@ def terminated(message: str = "", code: int = 1, reason: str = "Error") -> dict[
     return {"terminated": {"exitCode": code, "reason": reason, "message": message}}
 
 
-def claim(desired: DesiredCluster, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
+def claim(applied: AppliedCluster, member: str, *, phase: str = "Bound", **annotations: str) -> Manifest:
     """Build a member's claim. It carries a volume record if the cluster is bootstrapped."""
     recorded = {
-        n.ORIGIN: desired.names.origin,
-        n.CLUSTER_ID: desired.cluster_id,
-        n.MEMBER_ID: f"{member_id(desired, member):x}",
+        n.ORIGIN: applied.names.origin,
+        n.CLUSTER_ID: applied.cluster_id,
+        n.MEMBER_ID: f"{member_id(applied, member):x}",
         n.MEMBER_STATE: "member",
-        n.DIRECTORY_ID_ANNOTATION: desired.bootstrap_id,
-        n.MEMBERS: ",".join(desired.members),
-        n.ETCD_VERSION: desired.spec.version,
-        n.TLS_MODES: f"{desired.spec.tls.peer.mode}/{desired.spec.tls.client.mode}",
+        n.DIRECTORY_ID_ANNOTATION: applied.bootstrap_id,
+        n.MEMBERS: ",".join(applied.members),
+        n.ETCD_VERSION: applied.spec.version,
+        n.TLS_MODES: f"{applied.spec.tls.peer.mode}/{applied.spec.tls.client.mode}",
     }
     metadata = {"name": f"data-{member}", "namespace": "ns", "labels": n.object_labels("a")}
-    fields = {**(recorded if desired.bootstrapped else {n.ORIGIN: desired.names.origin}), **annotations}
-    storage = {"storage": str(desired.spec.storage.size)}
+    fields = {**(recorded if applied.bootstrapped else {n.ORIGIN: applied.names.origin}), **annotations}
+    storage = {"storage": str(applied.spec.storage.size)}
     bound = {"volumeName": f"pv-{member}"} if phase == "Bound" else {}
     spec, capacity = {"resources": {"requests": storage}, **bound}, {"capacity": dict(storage)} if bound else {}
     manifest = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
     return live({**manifest, "status": {"phase": phase, **capacity}}, annotations=fields)
 
 
-def _objects(desired: DesiredCluster) -> Objects:
-    budget, service = pod_disruption_budget(desired), client_service(desired)
-    desired = with_ca_digests(desired)
-    refreshed = {n.BOOTSTRAP_GUARD: desired.bootstrap_guard_marker(desired.members[0])} if desired.bootstrapped else {}
-    annotations = {n.TEMPLATE_HASH: desired.template_hash, **desired.ca_annotations, **refreshed}
+def _objects(applied: AppliedCluster) -> Objects:
+    budget, service = pod_disruption_budget(applied), client_service(applied)
+    applied = with_ca_digests(applied)
+    refreshed = {n.BOOTSTRAP_GUARD: applied.bootstrap_guard_marker(applied.members[0])} if applied.bootstrapped else {}
+    annotations = {n.TEMPLATE_HASH: applied.template_hash, **applied.ca_annotations, **refreshed}
     return Objects(
-        stateful_sets=Workload.by_name([live(with_hash(stateful_set(desired)))]),
-        config_maps=KubeObject.by_name([live(with_hash(config_map(desired)))]),
-        services=KubeObject.by_name(live(with_hash(item)) for item in (peer_service(desired), service) if item),
-        secrets=secrets(desired),
+        stateful_sets=Workload.by_name([live(with_hash(stateful_set(applied)))]),
+        config_maps=KubeObject.by_name([live(with_hash(config_map(applied)))]),
+        services=KubeObject.by_name(live(with_hash(item)) for item in (peer_service(applied), service) if item),
+        secrets=secrets(applied),
         disruption_budgets=KubeObject.by_name([live(with_hash(budget))] if budget else []),
-        network_policies=KubeObject.by_name(live(with_hash(policy)) for policy in network_policies(desired)),
-        pods=Pod.by_name(pod(member, annotations=dict(annotations)) for member in desired.members),
-        claims=Claim.by_name(claim(desired, member) for member in desired.members),
+        network_policies=KubeObject.by_name(live(with_hash(policy)) for policy in network_policies(applied)),
+        pods=Pod.by_name(pod(member, annotations=dict(annotations)) for member in applied.members),
+        claims=Claim.by_name(claim(applied, member) for member in applied.members),
     )
 
 
-def with_ca_digests(desired: DesiredCluster) -> DesiredCluster:
+def with_ca_digests(applied: AppliedCluster) -> AppliedCluster:
     """Add the CA digests that the operator derives from the cluster's Secrets."""
-    mounted = {desired.names.peer_certificate, desired.names.server_certificate}
-    fields = {name: secret.data["ca.crt"] for name, secret in secrets(desired).items() if name in mounted}
+    mounted = {applied.names.peer_certificate, applied.names.server_certificate}
+    fields = {name: secret.data["ca.crt"] for name, secret in secrets(applied).items() if name in mounted}
     digests = {name: hashlib.sha256(certificate).hexdigest()[:16] for name, certificate in fields.items()}
     return replace(
-        desired,
-        peer_ca_digest=digests.get(desired.names.peer_certificate, ""),
-        client_ca_digest=digests.get(desired.names.server_certificate, ""),
+        applied,
+        peer_ca_digest=digests.get(applied.names.peer_certificate, ""),
+        client_ca_digest=digests.get(applied.names.server_certificate, ""),
     )
 
 
@@ -398,14 +398,14 @@ def leaf(signer: str, request: LeafRequest, *, age: timedelta = timedelta(days=1
     )
 
 
-def make_ca_secret(desired: DesiredCluster, side: Side, *, of: str | None = None) -> Manifest:
+def make_ca_secret(applied: AppliedCluster, side: Side, *, of: str | None = None) -> Manifest:
     """Build the CA Secret for `side`. `of` selects a different CA by common name."""
     ca = make_ca(of or side)
     data = {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem}
-    return live(secret(desired, ca_secret_name(desired, side), data, issued_at=EARLIER))
+    return live(secret(applied, ca_secret_name(applied, side), data, issued_at=EARLIER))
 
 
-def leaf_secret(desired: DesiredCluster, request: LeafRequest, *, of: str | None = None, days: int = 1) -> Manifest:
+def leaf_secret(applied: AppliedCluster, request: LeafRequest, *, of: str | None = None, days: int = 1) -> Manifest:
     """Build the Secret of a certificate that was issued `days` ago."""
     certificate = leaf(of or request.side, request, age=timedelta(days=days))
     data = {
@@ -414,19 +414,19 @@ def leaf_secret(desired: DesiredCluster, request: LeafRequest, *, of: str | None
         "tls.key": certificate.key_pem,
     }
     if not request.server:
-        data |= endpoint_data(desired)
-    return live(secret(desired, request.secret, data, issued_at=EARLIER))
+        data |= endpoint_data(applied)
+    return live(secret(applied, request.secret, data, issued_at=EARLIER))
 
 
-def secrets(desired: DesiredCluster) -> dict[str, Secret]:
+def secrets(applied: AppliedCluster) -> dict[str, Secret]:
     """Build all Secrets of the cluster."""
-    manifests = [make_ca_secret(desired, side) for side in tls_sides(desired)]
-    if desired.peer_tls:
-        manifests.append(leaf_secret(desired, peer_leaf(desired)))
-    if desired.client_tls:
-        manifests.append(leaf_secret(desired, server_leaf(desired)))
-    if desired.bootstrapped and desired.client_tls:
-        manifests.append(leaf_secret(desired, client_leaf(desired)))
-    elif desired.bootstrapped:
-        manifests.append(live(secret(desired, desired.names.client_access, endpoint_data(desired), issued_at="")))
+    manifests = [make_ca_secret(applied, side) for side in tls_sides(applied)]
+    if applied.peer_tls:
+        manifests.append(leaf_secret(applied, peer_leaf(applied)))
+    if applied.client_tls:
+        manifests.append(leaf_secret(applied, server_leaf(applied)))
+    if applied.bootstrapped and applied.client_tls:
+        manifests.append(leaf_secret(applied, client_leaf(applied)))
+    elif applied.bootstrapped:
+        manifests.append(live(secret(applied, applied.names.client_access, endpoint_data(applied), issued_at="")))
     return Secret.by_name(manifests)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.model import Member, MemberList
-from support.builders import NAMES, make_desired
+from support.builders import NAMES, make_applied
 
 #: An added member's ID is this value plus its ordinal.
 ADDED_MEMBER_ID_BASE = 0xABC0
@@ -27,19 +27,19 @@ def reported_member_list(observed: Observation) -> MemberList:
 
 def with_learners(observed: Observation, *names: str, started: bool = False) -> Observation:
     """Add learners to the member list. Only a started learner has a name and client URLs."""
-    before, desired = reported_member_list(observed), make_desired()
+    before, applied = reported_member_list(observed), make_applied()
     learners = tuple(
         Member(
             id=ADDED_MEMBER_ID_BASE + NAMES.members(7).index(name),
             name=name if started else "",
-            peer_urls=(desired.peer_url(name),),
-            client_urls=(desired.client_url(name),) if started else (),
+            peer_urls=(applied.peer_url(name),),
+            client_urls=(applied.client_url(name),) if started else (),
             is_learner=True,
         )
         for name in names
     )
     remaining = tuple(
-        member for member in before.members if desired.peer_url(member.name or "?") not in _urls(learners)
+        member for member in before.members if applied.peer_url(member.name or "?") not in _urls(learners)
     )
     return with_member_list(observed, MemberList(cluster_id=before.cluster_id, members=(*remaining, *learners)))
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.cluster.state.desired import volume_sizes
+from etcd_operator.controllers.cluster.state.applied import volume_sizes
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Claim, KubeObject, Secret
 

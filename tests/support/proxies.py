@@ -11,7 +11,7 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_secret,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service
-from etcd_operator.controllers.cluster.state.desired.operator_rollout import proxy_config_map_with_source
+from etcd_operator.controllers.cluster.state.applied.operator_rollout import proxy_config_map_with_source
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest, helper_labels
@@ -30,15 +30,15 @@ FIELD_BY_KIND = {
 def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Observation:
     """Build a cluster in steady state with two proxy pods, of which `ready` are ready."""
     observed = observation(proxy={"enabled": True, **proxy})
-    desired = derive_state(observed).desired
+    applied = derive_state(observed).applied
     manifests = (
-        proxy_secret(desired, LOGIN),
-        proxy_config_map_with_source(desired),
-        members_service(desired),
-        proxy_deployment(desired, LOGIN),
-        proxy_disruption_budget(desired),
-        *network_policies(desired),
-        client_service(desired, through_proxy=through_proxy),
+        proxy_secret(applied, LOGIN),
+        proxy_config_map_with_source(applied),
+        members_service(applied),
+        proxy_deployment(applied, LOGIN),
+        proxy_disruption_budget(applied),
+        *network_policies(applied),
+        client_service(applied, through_proxy=through_proxy),
     )
     for manifest in manifests:
         if manifest is not None:
@@ -50,7 +50,7 @@ def proxied(*, ready: int = 2, through_proxy: bool = True, **proxy: Any) -> Obse
 
 def with_proxy_config(observed: Observation) -> Observation:
     """Update the proxy ConfigMap, which is the first proxy object to be written after any spec change."""
-    config = proxy_config_map_with_source(derive_state(observed).desired)
+    config = proxy_config_map_with_source(derive_state(observed).applied)
     assert config is not None
     return with_object(observed, "config_maps", live(with_hash(config)))
 

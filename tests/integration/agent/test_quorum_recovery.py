@@ -24,7 +24,7 @@ from etcd_operator.core.etcd.config import recovery_file
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd
-from support.builders import NAMES, make_desired
+from support.builders import NAMES, make_applied
 
 #: Number of acknowledged writes before the first member is killed, and before the others are killed.
 INITIAL_WRITES, TOTAL_WRITES = 100, 300
@@ -57,7 +57,7 @@ class Writers:
 async def commit(directory: Path) -> None:
     """Run the recovery pod's init container program on a data directory."""
     pod = recovery_pod(
-        make_desired(), Recovery(quorum_lost_at="", member="a-0", phase="ForcingNewCluster", revision=0), "operator:1"
+        make_applied(), Recovery(quorum_lost_at="", member="a-0", phase="ForcingNewCluster", revision=0), "operator:1"
     )
     (container,) = pod["spec"]["initContainers"]
     python, *words, data_dir = container["command"]

@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     build_staging_pod,
     rollback_pod,
 )
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, MemberRecord, PendingRestore, Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import store_access
@@ -31,7 +31,7 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from integration.etcd_processes import VERSIONS, LocalEtcd, etcd_program, free_ports, local_etcd
-from support.builders import NAMES, make_desired
+from support.builders import NAMES, make_applied
 
 REVISION_BUMP = 3_000_000_000_000
 MEMBER_NAME = "a-0"
@@ -39,7 +39,7 @@ VALUE = b"a value to be found"
 FENCE = fence_alarm(fence_id("attempt"))
 
 
-def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
+def commands(applied: AppliedCluster, volume: Path, operation: str = "rollback") -> dict[str, list[str]]:
     """Return each container's command by container name, with paths and ports rewritten to run locally."""
     restore = PendingRestore(
         id="one",
@@ -55,11 +55,11 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
     if operation == "migration":
         restore = replace(restore, for_migration=True, revision_bump=0)
     target = StagingTarget(member=MEMBER_NAME, node="", image="operator:1", marker="")
-    restored = LastRestore(id="one", phase="Completed", since="", version=desired.spec.version)
-    pod = rollback_pod(desired, restore, restored, target)
+    restored = LastRestore(id="one", phase="Completed", since="", version=applied.spec.version)
+    pod = rollback_pod(applied, restore, restored, target)
     if operation in ("restore", "migration"):  # The snapshot of the old data takes the place of the download.
         access = store_access(Store.model_validate({"s3": {"bucket": "b"}}), "old")
-        pod["spec"]["initContainers"][-1] = build_staging_pod(desired, restore, access, target)["spec"][
+        pod["spec"]["initContainers"][-1] = build_staging_pod(applied, restore, access, target)["spec"][
             "initContainers"
         ][-1]
     if operation == "recovery":
@@ -71,7 +71,7 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
             revision_bump=REVISION_BUMP,
         )
         pod = bump_pod(
-            replace(desired, member_records={MEMBER_NAME: MemberRecord(directory_id="i1")}), recovery, "operator:1"
+            replace(applied, member_records={MEMBER_NAME: MemberRecord(directory_id="i1")}), recovery, "operator:1"
         )
     ports = dict(zip(("2379", "2380", "2381"), map(str, free_ports(3)), strict=True))
 
@@ -83,7 +83,7 @@ def commands(desired: DesiredCluster, volume: Path, operation: str = "rollback")
             expected_text.append(word.replace(NAMES.data_root, str(volume)))
         if expected_text[0] == "python3":
             return [sys.executable, *expected_text[1:], f"--result={volume / 'result'}"]
-        return [str(etcd_program(desired.spec.version, Path(expected_text[0]).name)), *expected_text[1:]]
+        return [str(etcd_program(applied.spec.version, Path(expected_text[0]).name)), *expected_text[1:]]
 
     return {item["name"]: local_command(item) for item in (*pod["spec"]["initContainers"], *pod["spec"]["containers"])}
 
@@ -134,10 +134,10 @@ async def write_then_kill_members(etcd: LocalEtcd) -> None:
     etcd.members = {leader: etcd.members[leader]}
 
 
-async def stage_and_start(etcd: LocalEtcd, desired: DesiredCluster, operation: str) -> list[str]:
+async def stage_and_start(etcd: LocalEtcd, applied: AppliedCluster, operation: str) -> list[str]:
     """Stage the data of the only member, which is stopped, and start it on the result. Return the reported fences."""
     ((name, member),) = etcd.members.items()
-    steps, log = commands(desired, member.folder, operation), member.log
+    steps, log = commands(applied, member.folder, operation), member.log
     await run(steps["prepare"], log)
     with log.open("ab") as file:
         before = await asyncio.create_subprocess_exec(*steps["source"], stdout=file, stderr=file)
@@ -161,7 +161,7 @@ async def stage_and_start(etcd: LocalEtcd, desired: DesiredCluster, operation: s
 @pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_copy_for_a_migration_keeps_its_fence_revisions_history_and_leases(tmp_path: Path, version: str) -> None:
-    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    applied = make_applied(cluster_id=None, members=1, version=version, bootstrap_id="restored")
     async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(1)
         client, endpoint = etcd.client, etcd.endpoint("m0")
@@ -176,7 +176,7 @@ async def test_copy_for_a_migration_keeps_its_fence_revisions_history_and_leases
         before = await client.hash_kv(endpoint)
         await etcd.members["m0"].stop()
 
-        assert await stage_and_start(etcd, desired, "migration") == [hex_id(FENCE.member_id)]
+        assert await stage_and_start(etcd, applied, "migration") == [hex_id(FENCE.member_id)]
         await asyncio.sleep(4)  # Longer than the lease's TTL plus the election timeout. No event proves an absence.
         assert await client.hash_kv(endpoint) == before
         assert await client.count(endpoint) == (6, 7)
@@ -193,7 +193,7 @@ async def test_copy_for_a_migration_keeps_its_fence_revisions_history_and_leases
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_rollback_to_an_empty_fenced_cluster_reports_the_fence(tmp_path: Path, version: str) -> None:
-    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    applied = make_applied(cluster_id=None, members=1, version=version, bootstrap_id="restored")
     async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(3)
         name = await etcd.leader()
@@ -201,7 +201,7 @@ async def test_rollback_to_an_empty_fenced_cluster_reports_the_fence(tmp_path: P
         await asyncio.gather(*(member.stop() for member in etcd.members.values()))
         etcd.members = {name: etcd.members[name]}
 
-        assert await stage_and_start(etcd, desired, "rollback") == [hex_id(FENCE.member_id)]
+        assert await stage_and_start(etcd, applied, "rollback") == [hex_id(FENCE.member_id)]
         client, endpoint = etcd.client, etcd.endpoint(name)
         assert await client.alarms(endpoint) == (FENCE,)
         await client.disarm(endpoint, FENCE)
@@ -215,16 +215,16 @@ async def test_rollback_to_an_empty_fenced_cluster_reports_the_fence(tmp_path: P
 async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
     tmp_path: Path, version: str, operation: str
 ) -> None:
-    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    applied = make_applied(cluster_id=None, members=1, version=version, bootstrap_id="restored")
     async with local_etcd(tmp_path, version) as etcd:
         await write_then_kill_members(etcd)
         (name,) = etcd.members
-        assert await stage_and_start(etcd, desired, operation) == []
+        assert await stage_and_start(etcd, applied, operation) == []
         client, endpoint = etcd.client, etcd.endpoint(name)
         status = await client.status(endpoint)
         assert (hex_id(status.cluster_id), hex_id(status.member_id)) == (
-            desired.initial_cluster_id,
-            desired.initial_member_id(MEMBER_NAME),
+            applied.initial_cluster_id,
+            applied.initial_member_id(MEMBER_NAME),
         )
         hashed = await client.hash_kv(endpoint, status.revision)
         assert status.revision == hashed.compact_revision == REVISION_BUMP + 51
@@ -240,14 +240,14 @@ async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
 async def test_damaged_pre_restore_data_is_detected_from_the_termination_message(
     tmp_path: Path, version: str, damage: Callable[[Path], None]
 ) -> None:
-    desired = make_desired(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    applied = make_applied(cluster_id=None, members=1, version=version, bootstrap_id="restored")
     async with local_etcd(tmp_path, version) as etcd:
         await etcd.bootstrap(1)
         ((name, member),) = etcd.members.items()
         await etcd.client.put(etcd.endpoint(name), b"key", VALUE)
         await member.stop(signal.SIGTERM)
         damage(member.folder)
-        steps = commands(desired, member.folder)
+        steps = commands(applied, member.folder)
         await run(steps["prepare"], member.log)
         member.log.write_bytes(b"")
         with member.log.open("ab") as file:

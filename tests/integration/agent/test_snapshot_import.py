@@ -34,7 +34,7 @@ from integration.etcd_processes import (
     etcd_program,
     local_etcd,
 )
-from support.builders import NAMES, make_desired
+from support.builders import NAMES, make_applied
 from support.snapshots import ENCODINGS, database, with_checksum
 from support.source_etcd import KEY_COUNT, PASSWORD, SavedEtcd, output_of, save_source_etcd
 
@@ -69,7 +69,7 @@ def s3(tmp_path: Path) -> Iterator[S3Server]:
 async def stage_file(etcd: LocalEtcd, file: Path, **snapshot: Any) -> dict[str, Any]:
     """Run the staging pod's containers for a new member, start it, and return the result of the download."""
     member = etcd.add("a-0")
-    desired = make_desired(cluster_id=None, members=1, version=etcd.version, bootstrap_id="restored")
+    applied = make_applied(cluster_id=None, members=1, version=etcd.version, bootstrap_id="restored")
     restore = PendingRestore(
         id="one",
         request_hash="",
@@ -82,7 +82,7 @@ async def stage_file(etcd: LocalEtcd, file: Path, **snapshot: Any) -> dict[str, 
     access = store_access(Store.model_validate({"volume": {"claimName": "files"}}), file.name)
     access = with_import(access, SnapshotFile.model_validate({"path": file.name, **snapshot}))
     target = StagingTarget(member=member.name, node="", image="operator:1", marker="")
-    pod = build_staging_pod(desired, restore, access, target)["spec"]
+    pod = build_staging_pod(applied, restore, access, target)["spec"]
     for container in (*pod["initContainers"], *pod["containers"]):
         program, *arguments = (word.replace(NAMES.data_root, str(member.folder)) for word in container["command"])
         variables = [f"{item['name']}={item['value']}" for item in container.get("env", ())]

@@ -13,7 +13,7 @@ from etcd_operator.controllers.cluster.resources.stateful_set import stateful_se
 from etcd_operator.core.kube.conditions import status_manifest
 from integration.api_server import ApiServer
 from integration.support import MakeUser, open_kube
-from support.builders import make_desired
+from support.builders import make_applied
 
 
 def config_map(namespace: str, name: str = "a", **data: str) -> dict[str, Any]:
@@ -92,7 +92,7 @@ async def test_schema_violation_raises_invalid(kube: Kube, namespace: str, incom
 
 
 async def test_dry_run_validates_without_writing(kube: Kube, namespace: str) -> None:
-    manifest = stateful_set(make_desired())
+    manifest = stateful_set(make_applied())
     manifest["metadata"] |= {"namespace": namespace, "ownerReferences": []}
     await kube.apply(manifest, dry_run=True)
     assert await kube.get(STATEFULSETS, namespace, "a") is None

@@ -2,7 +2,7 @@
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS, NAMESPACES
-from etcd_operator.controllers.cluster.resources.desired import owner_reference
+from etcd_operator.controllers.cluster.resources.applied import owner_reference
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Names
 from integration.api_server import ApiServer
@@ -16,13 +16,13 @@ async def test_apply_keeps_the_second_owner(kube: Kube, namespace: str) -> None:
     first = owner_reference(Names(name="a", namespace=namespace, domain=""), "uid-of-cluster")
     second = {"apiVersion": "v1", "kind": "ConfigMap", "name": "a-in-use", "uid": "uid-of-config-map"}
     metadata = {"name": "a-config", "namespace": namespace, "ownerReferences": [first]}
-    desired = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"key": "value"}}
-    await kube.apply(desired)
+    applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"key": "value"}}
+    await kube.apply(applied)
     patch = {"metadata": {"ownerReferences": [first, second]}}
     await kube.patch(CONFIGMAPS, namespace, "a-config", patch, kind="merge")
-    live = await kube.apply(desired)
+    live = await kube.apply(applied)
     assert live["metadata"]["ownerReferences"] == [first, second]
-    assert is_satisfied(desired, live)
+    assert is_satisfied(applied, live)
 
 
 async def test_operator_releases_its_clusters_only_if_it_stops_with_their_namespace(

@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.execute.admission import check_deletion, 
 from etcd_operator.controllers.cluster.operations.common.steps import CheckDeletion, CheckReplacement
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
 from etcd_operator.core.kube.names import Manifest
-from support.builders import make_desired
+from support.builders import make_applied
 
 ADMISSION_API = "admissionregistration.k8s.io/v1"
 POD_CREATION = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
@@ -31,8 +31,8 @@ class Tenant:
 
     def pod(self, memory: str = "1Gi", **overlay: Any) -> Manifest:
         fields = {"resources": {"requests": {"memory": memory}}, "podTemplate": {"spec": overlay}}
-        desired = replace(make_desired(), spec=EtcdClusterSpec.model_validate(fields), renderings={})
-        return member_pod(desired, {"metadata": {"name": "a-0", "namespace": self.namespace}})
+        applied = replace(make_applied(), spec=EtcdClusterSpec.model_validate(fields), renderings={})
+        return member_pod(applied, {"metadata": {"name": "a-0", "namespace": self.namespace}})
 
     async def create(self, api_version: str, kind: str, plural: str, **fields: Any) -> None:
         """Create an object of a kind that the operator's client does not know."""

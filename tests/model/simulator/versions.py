@@ -8,7 +8,7 @@ While a downgrade is enabled, neither version can join (allowedVersionRange, sam
 
 from collections.abc import Iterable
 
-from etcd_operator.controllers.cluster.state.desired.upgrade import (
+from etcd_operator.controllers.cluster.state.applied.upgrade import (
     FIRST_MINOR_REJECTING_V2_LOG,
     LAST_MINOR_WRITING_V2_LOG,
 )

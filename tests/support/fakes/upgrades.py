@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.cluster.resources import haproxy, proxy, stateful_set
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.core.etcd import config
 from etcd_operator.core.kube.names import Manifest
 
@@ -14,8 +14,8 @@ def change_member_pod(monkeypatch: pytest.MonkeyPatch, **fields: Any) -> None:
     """Set fields of the etcd container. By default, the change is harmless."""
     build = stateful_set._etcd_container
 
-    def build_changed(desired: DesiredCluster) -> Manifest:
-        return build(desired) | (fields or {"terminationMessagePath": "/new"})
+    def build_changed(applied: AppliedCluster) -> Manifest:
+        return build(applied) | (fields or {"terminationMessagePath": "/new"})
 
     monkeypatch.setattr(stateful_set, "_etcd_container", build_changed)
 

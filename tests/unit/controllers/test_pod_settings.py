@@ -22,11 +22,11 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import build
 from etcd_operator.controllers.cluster.operations.recovery import recovery_pod
 from etcd_operator.controllers.cluster.operations.restore import staging_pod
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import relay_pod
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deployment
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore, Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.desired.rendering import find_spec_problems
+from etcd_operator.controllers.cluster.state.applied.rendering import find_spec_problems
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
@@ -50,12 +50,12 @@ RESOURCES = {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"cpu": "20
 TOLERATIONS = [{"key": "dedicated", "operator": "Exists"}]
 
 
-def desired_with(**spec: Any) -> DesiredCluster:
-    return replace(make_state(observation()).desired, spec=EtcdClusterSpec.model_validate(spec), renderings={})
+def desired_with(**spec: Any) -> AppliedCluster:
+    return replace(make_state(observation()).applied, spec=EtcdClusterSpec.model_validate(spec), renderings={})
 
 
-def cluster_of(desired: DesiredCluster) -> EtcdCluster:
-    return backups.cluster().model_copy(update={"spec": desired.spec})
+def cluster_of(applied: AppliedCluster) -> EtcdCluster:
+    return backups.cluster().model_copy(update={"spec": applied.spec})
 
 
 def backup(**spec: Any) -> EtcdBackup:
@@ -68,16 +68,16 @@ def template_of(workload: Manifest | None) -> Manifest:
     return template
 
 
-def etcdctl_pod(desired: DesiredCluster) -> Manifest:
-    member = live({**template_of(stateful_set(desired)), "kind": "Pod", "metadata": {"name": "a-0"}})
+def etcdctl_pod(applied: AppliedCluster) -> Manifest:
+    member = live({**template_of(stateful_set(applied)), "kind": "Pod", "metadata": {"name": "a-0"}})
     member["spec"] = {**member["spec"], "nodeName": "n"}
-    return client_pod(cluster_of(desired), Pod(member), "etcdctl")
+    return client_pod(cluster_of(applied), Pod(member), "etcdctl")
 
 
-def migration_pod(desired: DesiredCluster, task: MigrationTask) -> Manifest:
+def migration_pod(applied: AppliedCluster, task: MigrationTask) -> Manifest:
     source = {"endpoints": ["https://old:2379"], "tlsRef": {"name": "tls"}, "passwordRef": {"name": "password"}}
     migration = EtcdMigration.model_validate({"spec": {"source": source, "clusterRef": {"name": "a"}}})
-    return MigrationBuilder(migration, cluster_of(desired), "i").pod("m", task, "mark")
+    return MigrationBuilder(migration, cluster_of(applied), "i").pod("m", task, "mark")
 
 
 CONNECTION = Connection(endpoints=("https://old:2379",), tls_folder="/tls")
@@ -85,34 +85,34 @@ COPY = CopyTask(source=CONNECTION, source_cluster_id="1", fence_id=1, backup_nam
 VERIFY = VerifyTask(
     source=CONNECTION, source_cluster_id="1", target=CONNECTION, empty_target_cluster_id="2", fence_id=1, revision=1
 )
-Builder = Callable[[DesiredCluster], Manifest]
+Builder = Callable[[AppliedCluster], Manifest]
 VOLUME_HELPERS: dict[str, Builder] = {
-    "staging": lambda desired: staging_pod.build_staging_pod(desired, RESTORE, S3_ACCESS, TARGET),
-    "rollback": lambda desired: staging_pod.rollback_pod(desired, RESTORE, RESTORED, TARGET),
-    "rollback log": lambda desired: staging_pod.rollback_log_pod(desired, "s", TARGET),
-    "recovery": lambda desired: recovery_pod.recovery_pod(desired, RECOVERY, "i"),
-    "recovery log": lambda desired: recovery_pod.recovery_log_pod(desired, RECOVERY, "a-0", "i"),
-    "revision bump": lambda desired: recovery_pod.bump_pod(desired, RECOVERY, "i"),
-    "cleanup": lambda desired: build_cleanup_pod(desired, "a-0", ["d"], node="", image="i"),
+    "staging": lambda applied: staging_pod.build_staging_pod(applied, RESTORE, S3_ACCESS, TARGET),
+    "rollback": lambda applied: staging_pod.rollback_pod(applied, RESTORE, RESTORED, TARGET),
+    "rollback log": lambda applied: staging_pod.rollback_log_pod(applied, "s", TARGET),
+    "recovery": lambda applied: recovery_pod.recovery_pod(applied, RECOVERY, "i"),
+    "recovery log": lambda applied: recovery_pod.recovery_log_pod(applied, RECOVERY, "a-0", "i"),
+    "revision bump": lambda applied: recovery_pod.bump_pod(applied, RECOVERY, "i"),
+    "cleanup": lambda applied: build_cleanup_pod(applied, "a-0", ["d"], node="", image="i"),
 }
 OTHER_HELPERS: dict[str, Builder] = {
-    "backup": lambda desired: template_of(build_save_job(backup(), cluster_of(desired), image="i")),
-    "test restore": lambda desired: template_of(
-        build_save_job(backup(verify="Restore"), cluster_of(desired), image="i")
+    "backup": lambda applied: template_of(build_save_job(backup(), cluster_of(applied), image="i")),
+    "test restore": lambda applied: template_of(
+        build_save_job(backup(verify="Restore"), cluster_of(applied), image="i")
     ),
-    "backup lookup": lambda desired: template_of(build_lookup_job(backup(), cluster_of(desired), image="i")),
-    "backup deletion": lambda desired: template_of(build_remove_job(backup(), cluster_of(desired), image="i")),
-    "relay": lambda desired: relay_pod(desired, LOCATION, image="i", directory_id="d"),
-    "migration copy": lambda desired: migration_pod(desired, COPY),
-    "migration verify": lambda desired: migration_pod(desired, VERIFY),
-    "upload": lambda desired: upload_pod(
-        cluster_of(desired), Upload(name="u", cluster_name="a", size=1, sha256="0"), AgentStatus(image="i")
+    "backup lookup": lambda applied: template_of(build_lookup_job(backup(), cluster_of(applied), image="i")),
+    "backup deletion": lambda applied: template_of(build_remove_job(backup(), cluster_of(applied), image="i")),
+    "relay": lambda applied: relay_pod(applied, LOCATION, image="i", directory_id="d"),
+    "migration copy": lambda applied: migration_pod(applied, COPY),
+    "migration verify": lambda applied: migration_pod(applied, VERIFY),
+    "upload": lambda applied: upload_pod(
+        cluster_of(applied), Upload(name="u", cluster_name="a", size=1, sha256="0"), AgentStatus(image="i")
     ),
 }
 HELPERS = {**VOLUME_HELPERS, **OTHER_HELPERS, "etcdctl": etcdctl_pod}
 PODS: dict[str, Builder] = {
-    "member": lambda desired: template_of(stateful_set(desired)),
-    "proxy": lambda desired: template_of(proxy_deployment(desired, Login("user", "password"))),
+    "member": lambda applied: template_of(stateful_set(applied)),
+    "proxy": lambda applied: template_of(proxy_deployment(applied, Login("user", "password"))),
     **HELPERS,
 }
 
@@ -218,8 +218,8 @@ def test_sidecar_does_not_replace_a_container_of_the_operator() -> None:
 
 @pytest.mark.parametrize(("extra", "is_used"), [({}, True), ({"hostNetwork": True}, False)])
 def test_recorded_settings_are_validated(extra: Manifest, is_used: bool) -> None:
-    desired = desired_with(resources={"limits": {"cpu": "1"}}, podTemplate={"spec": {"tolerations": TOLERATIONS}})
-    recorded = json.loads(inherited_settings_annotation(desired.spec) or "")
+    applied = desired_with(resources={"limits": {"cpu": "1"}}, podTemplate={"spec": {"tolerations": TOLERATIONS}})
+    recorded = json.loads(inherited_settings_annotation(applied.spec) or "")
     recorded["podTemplate"]["spec"] |= extra
     raw = backups.raw_backup()
     raw["metadata"]["annotations"] = {INHERITED_SETTINGS: json.dumps(recorded)}
@@ -234,9 +234,9 @@ def test_proxy_template_overrides_the_members() -> None:
 
 
 def test_backup_overrides_the_cluster_and_the_store_keeps_its_service_account() -> None:
-    desired = desired_with(podTemplate={"spec": {"serviceAccountName": "etcd"}}, helpers={"resources": {}})
+    applied = desired_with(podTemplate={"spec": {"serviceAccountName": "etcd"}}, helpers={"resources": {}})
     own = backup(resources=RESOURCES, store={"s3": {"bucket": "etcd", "serviceAccountName": "uploader"}})
-    spec = template_of(build_save_job(own, cluster_of(desired), image="i"))["spec"]
+    spec = template_of(build_save_job(own, cluster_of(applied), image="i"))["spec"]
     assert (spec["containers"][0]["resources"], spec["serviceAccountName"]) == (RESOURCES, "uploader")
 
 
@@ -263,8 +263,8 @@ def test_unusable_template_is_reported(section: str, container: str, spec: Manif
         spec = {
             "containers": [{**item, "name": item["name"].replace("OURS", container)} for item in spec["containers"]]
         }
-    desired = desired_with(**{section: {"podTemplate": {"spec": spec}}})
-    (problem,) = find_spec_problems(desired.spec)
+    applied = desired_with(**{section: {"podTemplate": {"spec": spec}}})
+    (problem,) = find_spec_problems(applied.spec)
     assert words in problem
     assert f"spec.{section}.podTemplate" in problem
-    assert HELPERS["relay"](desired) == HELPERS["relay"](desired_with())
+    assert HELPERS["relay"](applied) == HELPERS["relay"](desired_with())

@@ -13,12 +13,12 @@ from devtools.project import OPERATOR
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.resources import proxy, services, stateful_set
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
+from etcd_operator.controllers.cluster.state.applied.operator_rollout import proxy_config_map_with_source, proxy_login
+from etcd_operator.controllers.cluster.state.applied.rendering import with_initial_hash
 from etcd_operator.controllers.cluster.state.ca import trust_digest
-from etcd_operator.controllers.cluster.state.desired.operator_rollout import proxy_config_map_with_source, proxy_login
-from etcd_operator.controllers.cluster.state.desired.rendering import with_initial_hash
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import PROXY_HASH, Names
@@ -54,49 +54,49 @@ class Digests:
     """Computes the hashes for copies of one healthy cluster."""
 
     def __init__(self, original: Observation) -> None:
-        self._desired = derive_state(original).desired
+        self._applied = derive_state(original).applied
         self._login = proxy_login(original)
 
     def compute(self, namespace: str, uid: str, secrets: Secrets) -> list[str]:
         """Return the values for an EtcdCluster with this namespace, UID and Secrets, always in the same order."""
-        names = replace(self._desired.names, namespace=namespace)
+        names = replace(self._applied.names, namespace=namespace)
         mounted = (secrets[names.peer_certificate], secrets[names.server_certificate])
-        desired = replace(
-            self._desired,
+        applied = replace(
+            self._applied,
             names=names,
             uid=uid,
             live_claim_metadata=None,
             peer_ca_digest=trust_digest(mounted[0]["ca.crt"]),
             client_ca_digest=trust_digest(mounted[1]["ca.crt"]),
         )
-        desired = with_initial_hash(desired)
-        desired = replace(
-            desired,
+        applied = with_initial_hash(applied)
+        applied = replace(
+            applied,
             member_records={
-                member: replace(record, template_hash=desired.template_hash)
-                for member, record in desired.member_records.items()
+                member: replace(record, template_hash=applied.template_hash)
+                for member, record in applied.member_records.items()
             },
         )
-        values = [names.origin, desired.template_hash, desired.peer_ca_digest, desired.client_ca_digest]
+        values = [names.origin, applied.template_hash, applied.peer_ca_digest, applied.client_ca_digest]
         values.append(".".join(_secret_digest(data) for data in mounted))
-        if proxy_config := proxy_config_map_with_source(desired):
+        if proxy_config := proxy_config_map_with_source(applied):
             values.append(proxy.config_digest(proxy_config, self._login))
             values.append(proxy_config["metadata"]["annotations"][PROXY_HASH])
-        return values + [digest(manifest) for manifest in self._manifests(desired) if manifest]
+        return values + [digest(manifest) for manifest in self._manifests(applied) if manifest]
 
-    def _manifests(self, desired: DesiredCluster) -> list[kube.Manifest | None]:
+    def _manifests(self, applied: AppliedCluster) -> list[kube.Manifest | None]:
         return [
-            config_map(desired),
-            stateful_set.stateful_set(desired),
-            stateful_set.pod_disruption_budget(desired),
-            services.peer_service(desired),
-            services.client_service(desired, through_proxy=desired.proxy.enabled),
-            proxy.proxy_secret(desired, self._login),
-            proxy_config_map_with_source(desired),
-            proxy.members_service(desired),
-            proxy.proxy_deployment(desired, self._login),
-            proxy.proxy_disruption_budget(desired),
-            *network_policies(desired),
+            config_map(applied),
+            stateful_set.stateful_set(applied),
+            stateful_set.pod_disruption_budget(applied),
+            services.peer_service(applied),
+            services.client_service(applied, through_proxy=applied.proxy.enabled),
+            proxy.proxy_secret(applied, self._login),
+            proxy_config_map_with_source(applied),
+            proxy.members_service(applied),
+            proxy.proxy_deployment(applied, self._login),
+            proxy.proxy_disruption_budget(applied),
+            *network_policies(applied),
         ]
 
 

@@ -67,7 +67,7 @@ class StandbySwitch(Switch):
         record = read_migration(self.files)
         if record is not None and record.fence_id != self.cutover.fence_id:
             record = None
-        if node.desired != node.pod:
+        if node.applied != node.pod:
             record = record or self._check_and_record(node)
             self._wait_for_cutover(node, record)
             node = self._prepare(paths)  # kubeadm may have written another manifest during the wait.
@@ -76,25 +76,25 @@ class StandbySwitch(Switch):
         self.report(Heartbeat(state="Switching"))
         self._write_files(paths)
         old_pods = [static_pod.read(record.manifest)] if record else []
-        if node.desired != node.pod:
-            self.files.write(STATIC_POD_PATH, static_pod.write(node.desired), mode=None)
+        if node.applied != node.pod:
+            self.files.write(STATIC_POD_PATH, static_pod.write(node.applied), mode=None)
             old_pods.append(node.pod)
-        self._end_old_api_server(old_pods, node.desired)
-        if problem := self._wait(node.desired, exclude=()):
+        self._end_old_api_server(old_pods, node.applied)
+        if problem := self._wait(node.applied, exclude=()):
             message = (
                 f"The API server was not ready within {self.task.ready_timeout_seconds:.0f} seconds. {problem.message}"
                 " The change was not rolled back, because the migration has made the previous etcd read-only."
             )
             return Result(result="Applied", reason=Reason.API_SERVER_NOT_READY, message=message)
-        return Result(result="Applied", message=self._ready_message(node.desired))
+        return Result(result="Applied", message=self._ready_message(node.applied))
 
     def _target(self, node: NodeState) -> StorageConfig:
-        return replace(storage_config(self.task, node.desired), tls=tls_identity(self.certificate))
+        return replace(storage_config(self.task, node.applied), tls=tls_identity(self.certificate))
 
     def _check_and_record(self, node: NodeState) -> MigrationRecord:
         """Make sure that nothing will prevent the switch, and record that. Raises `RefusedError`."""
         self._check_no_drift(node)
-        static_pod.write(node.desired)
+        static_pod.write(node.applied)
         source = storage_config_with_tls(self.task, node.pod, self.files)
         deadline = self.watch.now() + CHECK_RETRY_SECONDS
         while True:
@@ -193,14 +193,14 @@ class StandbySwitch(Switch):
             )
         return "No member of the previous etcd responds, so the agent cannot confirm that writes to it are blocked."
 
-    def _end_old_api_server(self, old_pods: list[Manifest], desired: Manifest) -> None:
+    def _end_old_api_server(self, old_pods: list[Manifest], applied: Manifest) -> None:
         """Kill the old process, and have the kubelet start the new one without its usual delay.
 
         The old process serves stale reads, and open watches would delay a graceful shutdown by 30 seconds. The process
         is killed repeatedly, because the kubelet keeps restarting it until the kubelet has read the new manifest.
         """
         commands = [static_pod.command(pod, self.task.container) for pod in old_pods]
-        commands = [command for command in commands if command != static_pod.command(desired, self.task.container)]
+        commands = [command for command in commands if command != static_pod.command(applied, self.task.container)]
         if not self.watch.kill(commands):
             return
         deadline = self.watch.now() + KUBELET_CLEANUP_SECONDS
@@ -208,7 +208,7 @@ class StandbySwitch(Switch):
             self.watch.sleep(POLL_SECONDS)
             self.watch.kill(commands)
             self.report(Heartbeat(state="Switching"))
-            if self.watch.is_running(self._flags(desired)):
+            if self.watch.is_running(self._flags(applied)):
                 return
         self._annotate({RESTART_ANNOTATION: self.cutover.fence_id})
 

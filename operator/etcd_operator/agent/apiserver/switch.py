@@ -44,7 +44,7 @@ class NodeState:
 
     text: bytes
     pod: Manifest
-    desired: Manifest
+    applied: Manifest
     pending: ReplacementRecord | None
 
 
@@ -89,23 +89,23 @@ class Switch:
         for name in (STATIC_POD_PATH, SAVED_MANIFEST_PATH, RECORD_PATH, *paths):
             self.files.clean_up(name)
         node = self._load_state()
-        self._check_mounted(node.desired, paths)
+        self._check_mounted(node.applied, paths)
         return node
 
     def _switch(self) -> Result:
         paths = self._certificate_files()
         node = self._prepare(paths)
-        if node.desired == node.pod:
+        if node.applied == node.pod:
             return self._resume(node, paths)
         self._check_no_drift(node)
         if self.task.verify_target:
             identity = tls_identity(self.certificate)
-            check_switch(self.task, node.pod, node.desired, identity=identity, files=self.files, prober=self.prober)
+            check_switch(self.task, node.pod, node.applied, identity=identity, files=self.files, prober=self.prober)
         else:
             check_not_abandoned(self.files, arguments.split_servers(self.task.flags.get("etcd-servers") or ""))
             if self.task.require_same_etcd:
-                check_revert(self.task, node.pod, node.desired, files=self.files, prober=self.prober)
-        return self._verify_or_roll_back(self._replace(node, paths), node.desired)
+                check_revert(self.task, node.pod, node.applied, files=self.files, prober=self.prober)
+        return self._verify_or_roll_back(self._replace(node, paths), node.applied)
 
     def _resume(self, node: NodeState, paths: Mapping[str, bytes]) -> Result:
         """Run the remaining steps when the desired manifest is already in place."""
@@ -137,8 +137,8 @@ class Switch:
         if text is None:
             raise RefusedError(Reason.FILES_UNREADABLE, f"The file {STATIC_POD_PATH} does not exist on the node.")
         pod = static_pod.read(text)
-        desired = static_pod.apply_task(pod, self.task)
-        return NodeState(text=text, pod=pod, desired=desired, pending=self._recover_pending(digest(text)))
+        applied = static_pod.apply_task(pod, self.task)
+        return NodeState(text=text, pod=pod, applied=applied, pending=self._recover_pending(digest(text)))
 
     def _recover_pending(self, current_digest: str) -> ReplacementRecord | None:
         """Return the unverified replacement for the current manifest. Undo one that left the old manifest in place."""
@@ -161,9 +161,9 @@ class Switch:
             return replace(record, processes=frozenset())
         return record if current_digest == record.desired_digest else None
 
-    def _check_mounted(self, desired: Manifest, paths: Mapping[str, bytes]) -> None:
+    def _check_mounted(self, applied: Manifest, paths: Mapping[str, bytes]) -> None:
         for path in paths:
-            if static_pod.host_path(desired, self.task.container, path) != path:
+            if static_pod.host_path(applied, self.task.container, path) != path:
                 raise RefusedError(
                     Reason.FILES_UNREADABLE,
                     f"Container {self.task.container} cannot access {path} on the node. Mount {PKI_FOLDER} or a parent"
@@ -173,7 +173,7 @@ class Switch:
     def _check_no_drift(self, node: NodeState) -> None:
         """Raise if anything but a previous run changed the etcd flags since the operator read them."""
         current = self._flags(node.pod)
-        if node.pending or current in (self.task.observed_flags, self._flags(node.desired)):
+        if node.pending or current in (self.task.observed_flags, self._flags(node.applied)):
             return
         flag_text = " ".join(f"--{name}={value}" for name, value in sorted(current.items()))
         raise RefusedError(
@@ -189,7 +189,7 @@ class Switch:
 
         If the API server never became ready with the current manifest, a rollback restores the manifest before that.
         """
-        text, earlier = static_pod.write(node.desired), node.pending
+        text, earlier = static_pod.write(node.applied), node.pending
         previous = self._records.rollback_manifest(earlier) if earlier else None
         old_files = (
             earlier.files if earlier and previous is not None else {path: self.files.read(path) for path in paths}

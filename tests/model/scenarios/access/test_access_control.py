@@ -530,7 +530,7 @@ def test_binding_waits_for_members_that_an_older_operator_configured_without_com
         patch.setattr("etcd_operator.controllers.cluster.resources.config_map.etcd_options", lambda _: options)
         apply(world)
     monkeypatch.setattr(
-        "etcd_operator.controllers.cluster.state.desired.cluster.is_operator_rollout_started", lambda _: False
+        "etcd_operator.controllers.cluster.state.applied.cluster.is_operator_rollout_started", lambda _: False
     )
     secret = bind(world, "api", "/registry").secret_name(NAMES)
     run(world, 10)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.controllers.cluster.state.desired.cluster import RESUME_GRACE_PERIOD
+from etcd_operator.controllers.cluster.state.applied.cluster import RESUME_GRACE_PERIOD
 from etcd_operator.core.pki.inspection import inspect
 from model.scenarios.builders import MEMORY, condition, inject_fault_at, run, spec, steady_cluster
 from model.scenarios.operations import OPERATIONS, change, run_to, status

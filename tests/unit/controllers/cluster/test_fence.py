@@ -26,8 +26,8 @@ def with_readiness(observed: Observation, *, ready: bool, seconds: int) -> Obser
 
 
 def fenced(observed: Observation) -> Observation:
-    desired, errors = make_state(observed).desired, (f"memberID:{fence_id('attempt')} alarm:CORRUPT ",)
-    answers = {name: answer(desired, name, errors=errors) for name in desired.members}
+    applied, errors = make_state(observed).applied, (f"memberID:{fence_id('attempt')} alarm:CORRUPT ",)
+    answers = {name: answer(applied, name, errors=errors) for name in applied.members}
     return with_readiness(replace(observed, answers=answers), ready=False, seconds=600)
 
 

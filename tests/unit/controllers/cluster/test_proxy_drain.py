@@ -18,7 +18,7 @@ from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies, parse
 from etcd_operator.controllers.cluster.operations.common.steps import RemoveMember
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.rejections import FailedWrites
-from support.builders import answer, edited, make_desired, make_state, observation
+from support.builders import answer, edited, make_applied, make_state, observation
 from support.fakes.context import make_context
 from support.proxies import proxied
 
@@ -130,23 +130,23 @@ async def test_repeated_drains_share_one_background_task() -> None:
 
 
 async def test_member_is_not_removed_after_lease_is_lost_during_drain() -> None:
-    desired, kube = make_desired(), Kube(cast(Any, None))
+    applied, kube = make_applied(), Kube(cast(Any, None))
 
     async def status(_: Endpoint) -> Any:
-        return answer(desired, "a-0").status
+        return answer(applied, "a-0").status
 
     async def drain(_: Endpoint | None) -> None:
         kube.may_write = lambda: False
 
     client = EtcdClient(before_write=kube.require_leadership)
     etcd, proxies = SimpleNamespace(status=status, member_remove=client.member_remove), SimpleNamespace(drain=drain)
-    endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in desired.members}
+    endpoints = {name: Endpoint(address="10.0.0.1:2379") for name in applied.members}
     executor = ClusterExecutor(
         context=make_context(kube, etcd=etcd),
         raw={},
         failed_writes=FailedWrites(),
         endpoints=endpoints,
-        cluster_id=desired.cluster_id,
+        cluster_id=applied.cluster_id,
         proxies=cast(Any, proxies),
     )
     step = RemoveMember(member="a-2", member_id=0x12, via_member="a-0", reason="")

@@ -26,7 +26,7 @@ from support.builders import (
     down,
     edited,
     etcd_cluster,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -112,7 +112,7 @@ def test_not_available_without_client_service() -> None:
 
 
 def _with_proof(more: dict[str, Any]) -> dict[str, Any]:
-    return {"bootstrap": {"clusterID": make_desired().cluster_id, "id": "first"}, **more}
+    return {"bootstrap": {"clusterID": make_applied().cluster_id, "id": "first"}, **more}
 
 
 def test_quorum_loss_lists_down_members_and_causes() -> None:
@@ -130,7 +130,7 @@ def test_availability_is_unknown_when_no_member_responds() -> None:
 
 def test_availability_is_unknown_when_majority_does_not_respond() -> None:
     observed = with_answer(with_answer(observation(), "a-1", no_response()), "a-0", no_response())
-    leaderless = replace(answer(make_desired(), "a-2"), linearizable=False)
+    leaderless = replace(answer(make_applied(), "a-2"), linearizable=False)
     condition = available_condition(make_state(with_answer(observed, "a-2", leaderless)))
     assert (condition.status, condition.reason) == ("Unknown", "QuorumUnknown")
 
@@ -286,7 +286,7 @@ def test_steady_state_status() -> None:
     assert cluster_status["quorum"] == "3/3"
     assert cluster_status["toleratedFailures"] == 1
     assert cluster_status["leader"] == "a-0"
-    assert cluster_status["clusterID"] == make_desired().cluster_id
+    assert cluster_status["clusterID"] == make_applied().cluster_id
     assert cluster_status["bootstrap"]["id"] == "first"
     assert cluster_status["version"] == "3.7.3"
     assert cluster_status["selector"] == "externaletcd.io/cluster=a"
@@ -304,7 +304,7 @@ def test_steady_state_status() -> None:
 
 
 def test_lowest_version_is_chosen_numerically() -> None:
-    observed = with_answer(observation(), "a-1", answer(make_desired(), "a-1", version="3.7.10"))
+    observed = with_answer(observation(), "a-1", answer(make_applied(), "a-1", version="3.7.10"))
     assert serialized_status(observed)["version"] == "3.7.3"
 
 
@@ -330,7 +330,7 @@ def test_small_size_and_log_changes_do_not_trigger_write() -> None:
     larger = observation()
     for member in list(larger.answers):
         changed = answer(
-            make_desired(), member, db_size=99 * 2**20, db_size_in_use=50 * 2**20, raft_index=9, revision=9
+            make_applied(), member, db_size=99 * 2**20, db_size_in_use=50 * 2**20, raft_index=9, revision=9
         )
         larger = with_answer(larger, member, changed)
     assert not has_changed(serialized_status(with_status_written(larger)), serialized_status(observation()), QUOTA)
@@ -340,7 +340,7 @@ def test_small_size_and_log_changes_do_not_trigger_write() -> None:
 
 
 def test_size_change_of_five_percent_of_the_quota_triggers_write() -> None:
-    larger = with_answer(observation(), "a-1", answer(make_desired(), "a-1", db_size=130 * 2**20))
+    larger = with_answer(observation(), "a-1", answer(make_applied(), "a-1", db_size=130 * 2**20))
     assert has_changed(serialized_status(larger), serialized_status(observation()), QUOTA)
     assert has_changed(serialized_status(observation()), serialized_status(larger), QUOTA)
 
@@ -348,7 +348,7 @@ def test_size_change_of_five_percent_of_the_quota_triggers_write() -> None:
 def test_nospace_alarm_of_a_removed_member_makes_the_cluster_unavailable() -> None:
     observed = observation()
     for member in list(observed.answers):
-        observed = with_answer(observed, member, answer(make_desired(), member, errors=("memberID:153 alarm:NOSPACE",)))
+        observed = with_answer(observed, member, answer(make_applied(), member, errors=("memberID:153 alarm:NOSPACE",)))
     status = serialized_status(observed)
     assert status["phase"] == "Unavailable"
     assert "NOSPACE alarm of a removed member" in status["message"]
@@ -357,7 +357,7 @@ def test_nospace_alarm_of_a_removed_member_makes_the_cluster_unavailable() -> No
 def test_leader_change_triggers_write() -> None:
     moved = observation()
     for member in list(moved.answers):
-        moved = with_answer(moved, member, answer(make_desired(), member, leader_id=0x11, raft_term=3))
+        moved = with_answer(moved, member, answer(make_applied(), member, leader_id=0x11, raft_term=3))
     assert has_changed(serialized_status(moved), serialized_status(observation()), QUOTA)
 
 
@@ -377,8 +377,8 @@ def test_transition_time_changes_only_with_condition_status() -> None:
 
 def test_bootstrap_record_is_kept_when_no_member_responds() -> None:
     cluster_status = serialized_status(all_unresponsive())
-    assert cluster_status["clusterID"] == make_desired().cluster_id
-    assert cluster_status["bootstrap"]["clusterID"] == make_desired().cluster_id
+    assert cluster_status["clusterID"] == make_applied().cluster_id
+    assert cluster_status["bootstrap"]["clusterID"] == make_applied().cluster_id
 
 
 # --- events -----------------------------------------------------------------------------------------------------------
@@ -477,7 +477,7 @@ def adopted_with_backup_in_spec() -> Observation:
 @pytest.mark.parametrize("observed", [failed_verification(), adopted_with_backup_in_spec()])
 @pytest.mark.parametrize(
     ("accepted", "reason"),
-    [("", "UnexpectedData"), ("1f", "UnexpectedData"), (make_desired().cluster_id, "Reconciled")],
+    [("", "UnexpectedData"), ("1f", "UnexpectedData"), (make_applied().cluster_id, "Reconciled")],
 )
 def test_unexpected_data_is_not_ready_until_accepted(observed: Observation, accepted: str, reason: str) -> None:
     metadata = observed.cluster.metadata.model_copy(update={"annotations": {ACCEPT_DATA: accepted}})

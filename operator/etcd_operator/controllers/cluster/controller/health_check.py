@@ -23,7 +23,7 @@ class HealthCheck:
 
     def __init__(self, endpoints: Mapping[str, Endpoint], state: ClusterState) -> None:
         self._endpoints = endpoints
-        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes)
+        self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * state.applied.spec.options.quota_backend_bytes.bytes)
         self._digests = {name: self._digest(answer) for name, answer in state.observed.answers.items()}
         self._turn = 0
 

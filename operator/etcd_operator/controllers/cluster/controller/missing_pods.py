@@ -18,7 +18,7 @@ class MissingPods:
     def add_to(self, state: ClusterState) -> ClusterState:
         """Update the timers, and return the state with their results in its observation."""
         now = state.observed.at
-        is_missing = state.desired.replicas > 0 and any(member.pod is None for member in state.membership.members)
+        is_missing = state.applied.replicas > 0 and any(member.pod is None for member in state.membership.members)
         self._missing_since = (self._missing_since or now) if is_missing else None
         self._awaited_since = {name: self._awaited_since.get(name, now) for name in awaited_pods(state)}
         overdue = frozenset(name for name, since in self._awaited_since.items() if now - since >= POD_CREATION_TIMEOUT)

@@ -136,7 +136,7 @@ def _jitter(observed: Observation) -> float:
 def is_impaired(state: ClusterState, plan: Plan) -> bool:
     """Whether a cluster that has served clients lacks a member or rejects writes, and the operator may repair it."""
     may_act = not state.observed.cluster.spec.paused and not state.is_blocked(Scope.EVERYTHING)
-    if not may_act or not _has_client_service(state) or state.desired.is_shut_down:
+    if not may_act or not _has_client_service(state) or state.applied.is_shut_down:
         return False
     membership = state.membership
     if membership.unhealthy or membership.learners or not all(map(is_fence, membership.alarms)):
@@ -145,7 +145,7 @@ def is_impaired(state: ClusterState, plan: Plan) -> bool:
 
 
 def _has_client_service(state: ClusterState) -> bool:
-    return state.desired.names.client_service in state.observed.objects.services
+    return state.applied.names.client_service in state.observed.objects.services
 
 
 def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, has_rejections: bool) -> bool:
@@ -160,16 +160,16 @@ def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, h
 def _has_unfinished_work(state: ClusterState, plan: Plan) -> bool:
     if state.observed.cluster.spec.paused:
         # The status of an unhealthy member still changes over time.
-        return bool(state.membership.unhealthy) and not state.desired.is_shut_down
+        return bool(state.membership.unhealthy) and not state.applied.is_shut_down
     return bool(plan.steps or plan.waiting or state.observed.etcd_request_pause)
 
 
 def _min_delay(state: ClusterState, plan: Plan) -> float:
     running = [member for member in state.membership.members if member.pod and is_running(member.pod)]
-    is_starting = any(not member.healthy for member in running) or not state.desired.bootstrapped
+    is_starting = any(not member.healthy for member in running) or not state.applied.bootstrapped
     is_joining = bool(state.membership.learners) or plan.operation is OperationName.MEMBERSHIP_CHANGE
     # A migration blocks writes until the members have hashed the restored keys, and no watch event reports that.
-    restored = state.desired.restored
+    restored = state.applied.restored
     is_verifying = restored is not None and restored.phase == "Starting" and bool(restored.migration_fences)
     return STARTUP_POLL_SECONDS if running and (is_starting or is_joining or is_verifying) else WAITING_POLL_SECONDS
 

@@ -342,7 +342,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             raw=inventory.raw,
             failed_writes=memory.failed_writes,
             endpoints=self._observer.endpoints(inventory),
-            cluster_id=state.desired.cluster_id,
+            cluster_id=state.applied.cluster_id,
             objects=inventory.objects,
             refusals=memory.refusals,
             accepted_mutations=memory.accepted_mutations,

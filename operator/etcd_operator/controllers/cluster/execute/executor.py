@@ -243,9 +243,9 @@ async def _apply(executor: ClusterExecutor, manifest: Manifest, *, absent: bool)
     return await kube.apply(with_secret_type(manifest, existing) if is_secret else manifest)
 
 
-def _record_mutation(desired: Manifest, live: Manifest, accepted: AcceptedMutations) -> None:
-    key, digest = (desired["kind"], desired["metadata"]["name"]), KubeObject(desired).annotations.get(DIGEST)
-    if digest is None or is_satisfied(desired, live):
+def _record_mutation(wanted: Manifest, live: Manifest, accepted: AcceptedMutations) -> None:
+    key, digest = (wanted["kind"], wanted["metadata"]["name"]), KubeObject(wanted).annotations.get(DIGEST)
+    if digest is None or is_satisfied(wanted, live):
         accepted.pop(key, None)
         return
     if accepted.get(key, ("", ""))[0] != digest:
@@ -257,12 +257,12 @@ def _record_mutation(desired: Manifest, live: Manifest, accepted: AcceptedMutati
     accepted[key] = (digest, write_version(KubeObject(live)))
 
 
-def _check_ownership(desired: KubeObject, existing: KubeObject) -> None:
-    shared_owners = {owner["uid"] for owner in desired.owners} & {owner["uid"] for owner in existing.owners}
-    if shared_owners or existing.labels.get(CLUSTER_LABEL) == desired.labels[CLUSTER_LABEL]:
+def _check_ownership(wanted: KubeObject, existing: KubeObject) -> None:
+    shared_owners = {owner["uid"] for owner in wanted.owners} & {owner["uid"] for owner in existing.owners}
+    if shared_owners or existing.labels.get(CLUSTER_LABEL) == wanted.labels[CLUSTER_LABEL]:
         return
     raise NameConflictError(
-        f"{desired.kind} {desired.name} exists and does not belong to this EtcdCluster. "
+        f"{wanted.kind} {wanted.name} exists and does not belong to this EtcdCluster. "
         "The operator does not change it. Rename or remove that object."
     )
 
@@ -279,9 +279,9 @@ def _issued_at(executor: ClusterExecutor) -> str:
 
 
 async def _issue_ca(executor: ClusterExecutor, step: steps.IssueCA) -> None:
-    name, now = ca_secret_name(step.desired, step.side), _signing_time(executor)
-    lifetime = timedelta(seconds=step.desired.spec.tls.ca_duration.total_seconds())
-    names = step.desired.names
+    name, now = ca_secret_name(step.applied, step.side), _signing_time(executor)
+    lifetime = timedelta(seconds=step.applied.spec.tls.ca_duration.total_seconds())
+    names = step.applied.names
     new_ca = generate_ca(ca_common_name(names, step.side), now, lifetime, namespace=names.namespace)
     if step.current_ca:
         ca_bundle = step.current_ca.start_rotation(new_ca)
@@ -290,13 +290,13 @@ async def _issue_ca(executor: ClusterExecutor, step: steps.IssueCA) -> None:
     else:
         ca_bundle = StoredCA(side=step.side, signer=new_ca)
     rotation = {rotate_annotation(step.side): step.rotation} if step.rotation else {}
-    manifest = secret(step.desired, name, ca_bundle.data, issued_at=_issued_at(executor), rotation=rotation)
+    manifest = secret(step.applied, name, ca_bundle.data, issued_at=_issued_at(executor), rotation=rotation)
     await _apply(executor, manifest, absent=True)
 
 
 async def _issue_leaf(executor: ClusterExecutor, step: steps.IssueLeaf) -> None:
     request, now = step.request, _signing_time(executor)
-    lifetime = timedelta(seconds=step.desired.spec.tls.certificate_duration.total_seconds())
+    lifetime = timedelta(seconds=step.applied.spec.tls.certificate_duration.total_seconds())
     if step.previous:
         lifetime = min(lifetime, inspect(step.previous.cert_pem).not_after - now)
     leaf = issue(
@@ -311,13 +311,13 @@ async def _issue_leaf(executor: ClusterExecutor, step: steps.IssueLeaf) -> None:
         key_pem=step.previous.key_pem if step.previous else None,
     )
     data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **step.extra_data}
-    manifest = secret(step.desired, request.secret, data, issued_at=_issued_at(executor))
+    manifest = secret(step.applied, request.secret, data, issued_at=_issued_at(executor))
     await _apply(executor, manifest, absent=True)
 
 
 async def _store_request_keys(executor: ClusterExecutor, step: steps.StoreRequestKeys) -> None:
     data = {name: key or generate_key() for name, key in step.keys.items()}
-    manifest = secret(step.desired, step.desired.names.request_keys, data, issued_at=_issued_at(executor))
+    manifest = secret(step.applied, step.applied.names.request_keys, data, issued_at=_issued_at(executor))
     await _apply(executor, manifest, absent=True)
 
 
@@ -328,7 +328,7 @@ async def _request_certificate(executor: ClusterExecutor, step: steps.RequestCer
         key_pem, common_name=leaf.common_name, dns_names=leaf.dns_names, ip_addresses=leaf.ip_addresses
     )
     name = step.request.name(step.key_pem)
-    await executor.kube.create(certificate_request(step.desired, step.request, name=name, csr_pem=csr_pem))
+    await executor.kube.create(certificate_request(step.applied, step.request, name=name, csr_pem=csr_pem))
 
 
 async def _record_bootstrap(kube: Kube, raw: Manifest, step: steps.RecordBootstrap) -> None:

@@ -56,7 +56,7 @@ class Proxies:
     @classmethod
     def of(cls, state: ClusterState) -> Self:
         """Return the cluster's ready proxies. The result is empty if the stats credentials are missing."""
-        login = state.observed.objects.secret_data(state.desired.names.proxy)
+        login = state.observed.objects.secret_data(state.applied.names.proxy)
         if "username" not in login or "password" not in login:
             return cls()
         addresses = [pod.ip for pod in ready_proxies(state)][:MAX_PROXIES]

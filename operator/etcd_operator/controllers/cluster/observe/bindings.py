@@ -136,9 +136,9 @@ async def _list_bindings(
 
 
 def _server_urls(status: Manifest) -> set[str]:
-    desired = [entry for entry in status.get("arguments") or () if entry.startswith("--etcd-servers=")]
+    applied = [entry for entry in status.get("arguments") or () if entry.startswith("--etcd-servers=")]
     running = [entry.get("etcdServers") or "" for entry in status.get("instances") or ()]
-    return {url for text in (*desired, *running) for url in re.findall(r"https?://[^,\s]+", text)}
+    return {url for text in (*applied, *running) for url in re.findall(r"https?://[^,\s]+", text)}
 
 
 def _is_outdated(binding: KubeObject, ca_digest: str, certificate: str) -> bool:

@@ -57,15 +57,15 @@ class ClientObserver:
         """Observe the cluster's cross-namespace objects. `secrets` are its own Secrets; `refresh` skips the cache."""
         names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
         key = (names.namespace, names.name)
-        desired = copies_in_spec(cluster, names)
+        applied = copies_in_spec(cluster, names)
         if not cluster.spec.clients and not has_copies_finalizer(cluster):
             return ObservedClientSecrets()
         observed = ObservedClientSecrets()
-        if desired or has_copies_finalizer(cluster):
+        if applied or has_copies_finalizer(cluster):
             copies, list_error = await self.list_copies(*key, cluster.metadata.uid, refresh=refresh)
             observed = replace(observed, copies=copies, list_error=list_error)
-        if desired:
-            observed = await self._with_namespaces(observed, desired, names, refresh=refresh)
+        if applied:
+            observed = await self._with_namespaces(observed, applied, names, refresh=refresh)
         name_conflicts = await self._find_name_conflicts(cluster, names, secrets, refresh=refresh)
         return replace(observed, name_conflicts=name_conflicts)
 
@@ -108,10 +108,10 @@ class ClientObserver:
             return cached
 
     async def _with_namespaces(
-        self, observed: ObservedClientSecrets, desired: Iterable[NamespacedName], names: Names, *, refresh: bool
+        self, observed: ObservedClientSecrets, applied: Iterable[NamespacedName], names: Names, *, refresh: bool
     ) -> ObservedClientSecrets:
         """Add the target namespaces, and the whole Secret for each name of a desired copy."""
-        targets = {namespace for namespace, _ in desired}
+        targets = {namespace for namespace, _ in applied}
         watched = sorted(targets if self._watch_namespaces == (None,) else targets.intersection(self._watch_namespaces))
         results = await asyncio.gather(*(self._get_cached(NAMESPACES, None, name, refresh=refresh) for name in watched))
         by_name = dict(zip(watched, results, strict=True))
@@ -124,7 +124,7 @@ class ClientObserver:
         complete = {location for location, live in copies.items() if "data" in live.raw}
         unknown = [
             location
-            for location in desired
+            for location in applied
             if location not in complete and accepts_copies(namespaces.get(location[0]), names.namespace)
         ]
         secrets = await asyncio.gather(*(self._get_cached(SECRETS, *location, refresh=refresh) for location in unknown))

@@ -35,7 +35,7 @@ class TemplateCheck:
             return {}
         if template_hash != self._template_hash or (self._rejection and now >= self._retry_at):
             try:
-                rejection = await _dry_run(kube, stateful_set(replace(state.desired, stateful_set_hash=template_hash)))
+                rejection = await _dry_run(kube, stateful_set(replace(state.applied, stateful_set_hash=template_hash)))
             except KubeError:
                 return {}
             self._template_hash = template_hash
@@ -55,8 +55,8 @@ async def _dry_run(kube: Kube, manifest: Manifest) -> str:
 
 def _pending_hash(state: ClusterState) -> str:
     """Return the target hash of a rolling restart if no pod uses it yet, otherwise an empty string."""
-    desired = state.desired
+    applied = state.applied
     pod_hashes = {pod.annotations.get(TEMPLATE_HASH) for pod in state.observed.objects.pods.values()}
-    if not desired.bootstrapped or desired.target_hash in {desired.template_hash, *pod_hashes}:
+    if not applied.bootstrapped or applied.target_hash in {applied.template_hash, *pod_hashes}:
         return ""
-    return desired.target_hash
+    return applied.target_hash

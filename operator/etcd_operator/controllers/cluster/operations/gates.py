@@ -208,7 +208,7 @@ def _describe_unmet_need(state: ClusterState, need: Need, members: Sequence[Memb
         case Need.NOT_PAUSED:
             return ["The cluster is paused, because spec.paused is true."] if state.observed.cluster.spec.paused else []
         case Need.RUNNING:
-            return ["The cluster is hibernated."] if state.desired.is_shut_down else []
+            return ["The cluster is hibernated."] if state.applied.is_shut_down else []
         case Need.NO_CORRUPTION:
             return ["The CORRUPT alarm is active."] if membership.has_corruption_alarm else []
         case Need.NO_FENCE:

@@ -395,7 +395,7 @@ def _skipped_rules(state: ClusterState, *, is_status_rejected: bool) -> set[Rule
         skipped.update(rule for rule in RULES if rule.run in (staging.stage_restore, staging.wait_for_restore))
     if state.is_blocked(Scope.DATA_OPERATIONS):
         skipped.update(rule for rule in RULES if Trait.USES_DATA_RECORDS in rule.traits)
-    if state.desired.is_shut_down:
+    if state.applied.is_shut_down:
         skipped.update(rule for rule in RULES[len(PREFLIGHT_RULES) :] if Trait.WHILE_HIBERNATED not in rule.traits)
     elif state.is_active(OperationName.HIBERNATION):
         skipped.update(rule for rule in RULES if Trait.AFTER_RESUME in rule.traits)
@@ -416,10 +416,10 @@ def _blocked_by(state: ClusterState, rule: Rule, later: Sequence[Rule]) -> Seque
 
 def _leaves_pods_unable_to_start(state: ClusterState, rule: Rule) -> bool:
     if rule.run is reload.issue_certificates:
-        return not has_usable_member_certificates(state.observed, state.desired)
+        return not has_usable_member_certificates(state.observed, state.applied)
     return rule.run is workload.sync_workload and not workload.is_pod_configuration_current(state)
 
 
 def _needing_pods(state: ClusterState, rules: Sequence[Rule]) -> Sequence[Rule]:
     """Return those of the rules that must wait while a new pod could not start."""
-    return [rule for rule in rules if not state.desired.bootstrapped or Trait.STARTS_NO_POD not in rule.traits]
+    return [rule for rule in rules if not state.applied.bootstrapped or Trait.STARTS_NO_POD not in rule.traits]

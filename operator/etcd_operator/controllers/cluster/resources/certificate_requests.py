@@ -9,7 +9,7 @@ import base64
 from dataclasses import dataclass
 
 from etcd_operator.api.cluster.tls import IssuerReference
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata, with_extra_metadata
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_metadata, with_extra_metadata
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import Manifest
@@ -44,12 +44,12 @@ class IssuerRequest:
         return f"{leaf.secret}-{digest({'content': content, 'terms': terms})[:10]}"
 
 
-def certificate_request(desired: DesiredCluster, request: IssuerRequest, *, name: str, csr_pem: bytes) -> Manifest:
+def certificate_request(applied: AppliedCluster, request: IssuerRequest, *, name: str, csr_pem: bytes) -> Manifest:
     usages = ["digital signature", "client auth", *(["server auth"] if request.leaf.server else [])]
     return {
         "apiVersion": "cert-manager.io/v1",
         "kind": CERTIFICATE_REQUEST,
-        "metadata": with_extra_metadata(desired, CERTIFICATE_REQUEST, owned_metadata(desired, name)),
+        "metadata": with_extra_metadata(applied, CERTIFICATE_REQUEST, owned_metadata(applied, name)),
         "spec": {
             "issuerRef": request.issuer.model_dump(),
             "request": base64.b64encode(csr_pem).decode(),

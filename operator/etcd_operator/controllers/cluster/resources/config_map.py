@@ -16,7 +16,7 @@ A cluster that is created from a backup has the guard from the beginning, so its
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_object, record_annotations
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object, record_annotations
 from etcd_operator.core.etcd.config import Options, member_file, member_settings, recovery_file
 from etcd_operator.core.kube.names import Manifest
 
@@ -26,56 +26,56 @@ RECOVERY_FILE = "recovery.yaml"
 _ANY_MEMBER = "<member>"
 
 
-def config_map(desired: DesiredCluster) -> Manifest:
-    files = {f"{member}.yaml": _member_config(desired, member) for member in desired.members}
-    records = record_annotations(desired, "ConfigMap")
-    return owned_object(desired, "ConfigMap", desired.names.config_map, records, data=files | _recovery_config(desired))
+def config_map(applied: AppliedCluster) -> Manifest:
+    files = {f"{member}.yaml": _member_config(applied, member) for member in applied.members}
+    records = record_annotations(applied, "ConfigMap")
+    return owned_object(applied, "ConfigMap", applied.names.config_map, records, data=files | _recovery_config(applied))
 
 
-def _recovery_config(desired: DesiredCluster) -> dict[str, str]:
+def _recovery_config(applied: AppliedCluster) -> dict[str, str]:
     """Build the force-new-cluster file, only while a quorum recovery is ForcingNewCluster. No member pod reads it."""
-    recovery = desired.recovery
+    recovery = applied.recovery
     if recovery is None or recovery.phase != "ForcingNewCluster":
         return {}
     member = recovery.member
     text = recovery_file(
         name=member,
-        data_dir=desired.names.data_directory(desired.member_record(member).directory_id),
-        version=desired.with_spec_of(desired.hash_of(member)).spec.version,
-        peer_url=desired.peer_url(member),
-        client_url=desired.client_url(member),
-        token=desired.token,
-        options=etcd_options(desired.with_spec_of(desired.hash_of(member)).spec),
+        data_dir=applied.names.data_directory(applied.member_record(member).directory_id),
+        version=applied.with_spec_of(applied.hash_of(member)).spec.version,
+        peer_url=applied.peer_url(member),
+        client_url=applied.client_url(member),
+        token=applied.token,
+        options=etcd_options(applied.with_spec_of(applied.hash_of(member)).spec),
     )
     return {RECOVERY_FILE: text}
 
 
-def _member_config(desired: DesiredCluster, member: str) -> str:
-    record, desired = desired.member_record(member), desired.with_spec_of(desired.hash_of(member))
-    has_bootstrap_guard = desired.awaits_backup or (desired.bootstrapped and not record.joining)
-    initial_members = (member,) if has_bootstrap_guard else desired.members
-    rendering = desired.renderings.get(desired.hash_of(member))
+def _member_config(applied: AppliedCluster, member: str) -> str:
+    record, applied = applied.member_record(member), applied.with_spec_of(applied.hash_of(member))
+    has_bootstrap_guard = applied.awaits_backup or (applied.bootstrapped and not record.joining)
+    initial_members = (member,) if has_bootstrap_guard else applied.members
+    rendering = applied.renderings.get(applied.hash_of(member))
     text = member_file(
         name=member,
-        data_dir=desired.names.data_directory(record.directory_id),
-        initial_cluster={name: desired.peer_url(name) for name in initial_members},
-        state="existing" if desired.bootstrapped or desired.awaits_backup else "new",
-        token=desired.token,
-        settings=rendering.settings if rendering else render_settings(desired),
+        data_dir=applied.names.data_directory(record.directory_id),
+        initial_cluster={name: applied.peer_url(name) for name in initial_members},
+        state="existing" if applied.bootstrapped or applied.awaits_backup else "new",
+        token=applied.token,
+        settings=rendering.settings if rendering else render_settings(applied),
     )
     return text.replace(_ANY_MEMBER, member)
 
 
-def render_settings(desired: DesiredCluster) -> dict[str, Any]:
-    """Build the etcd settings that this operator version generates for `desired.spec`, for any member."""
+def render_settings(applied: AppliedCluster) -> dict[str, Any]:
+    """Build the etcd settings that this operator version generates for `applied.spec`, for any member."""
     return member_settings(
-        version=desired.spec.version,
-        peer_url=desired.peer_url(_ANY_MEMBER),
-        client_url=desired.client_url(_ANY_MEMBER),
-        tls_peer=desired.peer_tls,
-        tls_client=desired.client_tls,
-        options=etcd_options(desired.spec),
-        peer_common_name=desired.names.peer_common_name,
+        version=applied.spec.version,
+        peer_url=applied.peer_url(_ANY_MEMBER),
+        client_url=applied.client_url(_ANY_MEMBER),
+        tls_peer=applied.peer_tls,
+        tls_client=applied.client_tls,
+        options=etcd_options(applied.spec),
+        peer_common_name=applied.names.peer_common_name,
     )
 
 

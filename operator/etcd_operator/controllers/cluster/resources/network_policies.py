@@ -6,7 +6,7 @@ that would restrict all their other traffic.
 
 from collections.abc import Sequence
 
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_object
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
 from etcd_operator.controllers.cluster.resources.haproxy import STATS_PORT
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import RELAY_PORT
@@ -36,87 +36,87 @@ from etcd_operator.core.kube.network_policy import (
 )
 
 
-def network_policies(desired: DesiredCluster) -> list[Manifest]:
+def network_policies(applied: AppliedCluster) -> list[Manifest]:
     """Build the policies that the cluster needs now. There are none if `spec.access.networkPolicy` is Disabled."""
-    if desired.spec.access.network_policy == "Disabled":
+    if applied.spec.access.network_policy == "Disabled":
         return []
-    policies = [_members_policy(desired), _etcdctl_policy(desired)]
-    if desired.proxy.enabled:
-        policies.append(_proxy_policy(desired))
-    if desired.restore is not None:
-        policies.append(_restore_policy(desired))
+    policies = [_members_policy(applied), _etcdctl_policy(applied)]
+    if applied.proxy.enabled:
+        policies.append(_proxy_policy(applied))
+    if applied.restore is not None:
+        policies.append(_restore_policy(applied))
     return policies
 
 
-def _members_policy(desired: DesiredCluster) -> Manifest:
+def _members_policy(applied: AppliedCluster) -> Manifest:
     """Admit peers, proxies, the operator, clients and metrics scrapers. Members connect only to each other.
 
     Clients are allowed even with a proxy, because they connect directly while no proxy is ready. On some networks,
     removing that rule later would break established connections. Clients and proxies are denied only while the users
     and roles of access control are not applied yet.
     """
-    members, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
-    is_open = not desired.is_closed_to_clients
+    members, proxies = selector_labels(applied.names.name), proxy_selector(applied.names.name)
+    is_open = not applied.is_closed_to_clients
     ingress = [
         allow_from([pods(members)], PEER_PORT),
         *([allow_from([pods(proxies)], CLIENT_PORT, HTTP_PORT, METRICS_PORT)] if is_open else []),
-        allow_from([operator_pods(desired.operator_namespace)], CLIENT_PORT, HTTP_PORT, METRICS_PORT, PEER_PORT),
-        *([_client_rule(desired)] if is_open else []),
-        *_metrics_rules(desired, METRICS_PORT),
+        allow_from([operator_pods(applied.operator_namespace)], CLIENT_PORT, HTTP_PORT, METRICS_PORT, PEER_PORT),
+        *([_client_rule(applied)] if is_open else []),
+        *_metrics_rules(applied, METRICS_PORT),
     ]
     egress = [allow_to(pods(members), PEER_PORT), *allow_dns()]
-    return _policy(desired, desired.names.members_policy, {"matchLabels": members}, ingress, egress)
+    return _policy(applied, applied.names.members_policy, {"matchLabels": members}, ingress, egress)
 
 
-def _proxy_policy(desired: DesiredCluster) -> Manifest:
+def _proxy_policy(applied: AppliedCluster) -> Manifest:
     """Admit clients, and the operator, which tests the address of a binding and drains members."""
-    members, proxies = selector_labels(desired.names.name), proxy_selector(desired.names.name)
+    members, proxies = selector_labels(applied.names.name), proxy_selector(applied.names.name)
     ingress = [
-        _client_rule(desired),
-        allow_from([operator_pods(desired.operator_namespace)], CLIENT_PORT, STATS_PORT),
-        *_metrics_rules(desired, STATS_PORT),
+        _client_rule(applied),
+        allow_from([operator_pods(applied.operator_namespace)], CLIENT_PORT, STATS_PORT),
+        *_metrics_rules(applied, STATS_PORT),
     ]
     egress = [allow_to(pods(members), CLIENT_PORT, HTTP_PORT, METRICS_PORT), *allow_dns()]
-    return _policy(desired, desired.names.proxy, {"matchLabels": proxies}, ingress, egress)
+    return _policy(applied, applied.names.proxy, {"matchLabels": proxies}, ingress, egress)
 
 
-def _etcdctl_policy(desired: DesiredCluster) -> Manifest:
+def _etcdctl_policy(applied: AppliedCluster) -> Manifest:
     """Let the pods of the kubectl plugin reach the members."""
-    selector = {"matchLabels": etcdctl_labels(desired.names.name)}
-    egress = [allow_to(pods(selector_labels(desired.names.name)), CLIENT_PORT), *allow_dns()]
-    return _policy(desired, desired.names.etcdctl_policy, selector, [], egress)
+    selector = {"matchLabels": etcdctl_labels(applied.names.name)}
+    egress = [allow_to(pods(selector_labels(applied.names.name)), CLIENT_PORT), *allow_dns()]
+    return _policy(applied, applied.names.etcdctl_policy, selector, [], egress)
 
 
-def _restore_policy(desired: DesiredCluster) -> Manifest:
+def _restore_policy(applied: AppliedCluster) -> Manifest:
     """Let the pods that restore a backup download it from an object store or from the relay pod.
 
     The relay pod serves a backup from a volume (see `helpers.relay_pod`). No other pods can reach it.
     """
-    cluster = {CLUSTER_LABEL: desired.names.name}
+    cluster = {CLUSTER_LABEL: applied.names.name}
     staging_pods = pods({**cluster, PURPOSE_LABEL: Purpose.RESTORE.value})
     relay = pods({**cluster, PURPOSE_LABEL: Purpose.RELAY.value})
     purposes = {"key": PURPOSE_LABEL, "operator": "In", "values": [Purpose.RELAY.value, Purpose.RESTORE.value]}
     selector = {"matchLabels": cluster, "matchExpressions": [purposes]}
     ingress = [allow_from([staging_pods], RELAY_PORT)]
-    egress = [allow_to(relay, RELAY_PORT), allow_object_store(desired.spec.access), *allow_dns()]
-    return _policy(desired, desired.names.restore_policy, selector, ingress, egress)
+    egress = [allow_to(relay, RELAY_PORT), allow_object_store(applied.spec.access), *allow_dns()]
+    return _policy(applied, applied.names.restore_policy, selector, ingress, egress)
 
 
 def _policy(
-    desired: DesiredCluster, name: str, selector: Manifest, ingress: Sequence[Manifest], egress: Sequence[Manifest]
+    applied: AppliedCluster, name: str, selector: Manifest, ingress: Sequence[Manifest], egress: Sequence[Manifest]
 ) -> Manifest:
-    return owned_object(desired, "NetworkPolicy", name, spec=policy_spec(selector, ingress=ingress, egress=egress))
+    return owned_object(applied, "NetworkPolicy", name, spec=policy_spec(selector, ingress=ingress, egress=egress))
 
 
-def _metrics_rules(desired: DesiredCluster, port: int) -> list[Manifest]:
-    peers = [*user_peers(desired.spec.access.metrics_from), *map(namespace, desired.metrics_namespaces)]
+def _metrics_rules(applied: AppliedCluster, port: int) -> list[Manifest]:
+    peers = [*user_peers(applied.spec.access.metrics_from), *map(namespace, applied.metrics_namespaces)]
     return [allow_from(peers, port)] if peers else []
 
 
-def _client_rule(desired: DesiredCluster) -> Manifest:
+def _client_rule(applied: AppliedCluster) -> Manifest:
     """Allow `spec.access.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
-    access = desired.spec.access
-    labeled_clients = pods({CLIENT_OF: desired.names.name})
+    access = applied.spec.access
+    labeled_clients = pods({CLIENT_OF: applied.names.name})
     binding_namespaces = [namespace(name) for name in sorted(access.binding_namespaces)]
     peers = [*user_peers(access.from_), labeled_clients, *binding_namespaces] if access.from_ else []
     return allow_from(peers, CLIENT_PORT, HTTP_PORT)

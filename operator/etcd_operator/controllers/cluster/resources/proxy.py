@@ -4,7 +4,7 @@ import base64
 from typing import NamedTuple
 
 from etcd_operator.api.cluster.proxy import ProxySpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_object
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
 from etcd_operator.controllers.cluster.resources.haproxy import (
     HARD_STOP_SECONDS,
     POD_IP,
@@ -46,65 +46,65 @@ class Login(NamedTuple):
     password: str
 
 
-def proxy_secret(desired: DesiredCluster, login: Login) -> Manifest | None:
+def proxy_secret(applied: AppliedCluster, login: Login) -> Manifest | None:
     """Build the Secret with the credentials for the statistics page."""
-    if not desired.proxy.enabled:
+    if not applied.proxy.enabled:
         return None
     data = {key: base64.b64encode(value.encode()).decode() for key, value in login._asdict().items()}
-    return owned_object(desired, "Secret", desired.names.proxy, type="kubernetes.io/basic-auth", data=data)
+    return owned_object(applied, "Secret", applied.names.proxy, type="kubernetes.io/basic-auth", data=data)
 
 
-def proxy_config_map(desired: DesiredCluster) -> Manifest | None:
-    if not desired.proxy.enabled:
+def proxy_config_map(applied: AppliedCluster) -> Manifest | None:
+    if not applied.proxy.enabled:
         return None
-    data = {"haproxy.cfg": haproxy_config(desired.names, desired.proxy)}
-    return owned_object(desired, "ConfigMap", desired.names.proxy, data=data)
+    data = {"haproxy.cfg": haproxy_config(applied.names, applied.proxy)}
+    return owned_object(applied, "ConfigMap", applied.names.proxy, data=data)
 
 
-def members_service(desired: DesiredCluster) -> Manifest | None:
+def members_service(applied: AppliedCluster) -> Manifest | None:
     """Build the headless Service for member discovery. It excludes members that serve another cluster's data."""
-    if not desired.proxy.enabled:
+    if not applied.proxy.enabled:
         return None
     spec = {
         "clusterIP": "None",
         # The proxy's health checks react within a second. The kubelet's probes take several.
         "publishNotReadyAddresses": True,
-        "selector": {**selector_labels(desired.names.name), SERVING_LABEL: "true"},
+        "selector": {**selector_labels(applied.names.name), SERVING_LABEL: "true"},
         "ports": [service_port("client", CLIENT_PORT), service_port("http", HTTP_PORT)],
     }
-    return owned_object(desired, "Service", desired.names.members_service, spec=spec)
+    return owned_object(applied, "Service", applied.names.members_service, spec=spec)
 
 
-def proxy_disruption_budget(desired: DesiredCluster) -> Manifest | None:
+def proxy_disruption_budget(applied: AppliedCluster) -> Manifest | None:
     """Allow one proxy disruption at a time. Return `None` for a single replica, so that its node can be drained."""
-    if not desired.proxy.enabled or desired.proxy.replicas == 1:
+    if not applied.proxy.enabled or applied.proxy.replicas == 1:
         return None
-    spec = {"maxUnavailable": 1, "selector": {"matchLabels": proxy_selector(desired.names.name)}}
-    return owned_object(desired, "PodDisruptionBudget", desired.names.proxy, spec=spec)
+    spec = {"maxUnavailable": 1, "selector": {"matchLabels": proxy_selector(applied.names.name)}}
+    return owned_object(applied, "PodDisruptionBudget", applied.names.proxy, spec=spec)
 
 
-def proxy_deployment(desired: DesiredCluster, login: Login) -> Manifest | None:
+def proxy_deployment(applied: AppliedCluster, login: Login) -> Manifest | None:
     """Build the proxy Deployment. During a rollout, a new pod is ready before an old one stops.
 
     `login` must match the Secret. HAProxy reads its credentials and configuration only at startup. A cluster that is
     shut down has no Deployment.
     """
-    config = proxy_config_map(desired)
-    if config is None or desired.is_shut_down:
+    config = proxy_config_map(applied)
+    if config is None or applied.is_shut_down:
         return None
     metadata = {
-        "labels": helper_labels(desired.names.name, "proxy"),
+        "labels": helper_labels(applied.names.name, "proxy"),
         "annotations": {CONFIG_DIGEST: config_digest(config, login)},
     }
-    template = layer_templates(inherited_template(desired.spec, PROXY_CONTAINER), desired.proxy.pod_template)
+    template = layer_templates(inherited_template(applied.spec, PROXY_CONTAINER), applied.proxy.pod_template)
     spec = {
-        "replicas": desired.proxy.replicas,
+        "replicas": applied.proxy.replicas,
         "revisionHistoryLimit": 2,
         "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
-        "selector": {"matchLabels": proxy_selector(desired.names.name)},
-        "template": merge({"metadata": metadata, "spec": _pod(desired)}, overlay_of(template)),
+        "selector": {"matchLabels": proxy_selector(applied.names.name)},
+        "template": merge({"metadata": metadata, "spec": _pod(applied)}, overlay_of(template)),
     }
-    return owned_object(desired, "Deployment", desired.names.proxy, spec=spec)
+    return owned_object(applied, "Deployment", applied.names.proxy, spec=spec)
 
 
 def proxy_template_problems(proxy: ProxySpec) -> list[str]:
@@ -118,7 +118,7 @@ def config_digest(config_map: Manifest, login: Login) -> str:
     return f"{digest(config_map.get('data', {}))}-{digest(login._asdict())[:4]}"
 
 
-def _pod(desired: DesiredCluster) -> Manifest:
+def _pod(applied: AppliedCluster) -> Manifest:
     return {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
@@ -129,21 +129,21 @@ def _pod(desired: DesiredCluster) -> Manifest:
             "runAsGroup": HAPROXY_UID,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
-        "affinity": spread_affinity(proxy_selector(desired.names.name)),
-        "containers": [_container(desired)],
-        "volumes": [{"name": "config", "configMap": {"name": desired.names.proxy}}],
+        "affinity": spread_affinity(proxy_selector(applied.names.name)),
+        "containers": [_container(applied)],
+        "volumes": [{"name": "config", "configMap": {"name": applied.names.proxy}}],
     }
 
 
-def _container(desired: DesiredCluster) -> Manifest:
+def _container(applied: AppliedCluster) -> Manifest:
     return {
         "name": PROXY_CONTAINER,
-        "image": desired.proxy.image,
+        "image": applied.proxy.image,
         "imagePullPolicy": "IfNotPresent",
         "command": ["haproxy", "-W", "-db", "-f", f"{_CONFIG_DIRECTORY}/haproxy.cfg"],
         "env": [
-            _from_secret(desired, STATS_USER, "username"),
-            _from_secret(desired, STATS_PASSWORD, "password"),
+            _from_secret(applied, STATS_USER, "username"),
+            _from_secret(applied, STATS_PASSWORD, "password"),
             {"name": POD_IP, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
             {"name": POD_IPS, "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}},
         ],
@@ -158,11 +158,11 @@ def _container(desired: DesiredCluster) -> Manifest:
         "startupProbe": http_probe("stats", "/livez", period=1, failures=30),
         "livenessProbe": http_probe("stats", "/livez", period=10, failures=3),
         "readinessProbe": http_probe("stats", "/readyz", period=2, failures=2),
-        "resources": dict(desired.proxy.resources),
+        "resources": dict(applied.proxy.resources),
         "volumeMounts": [{"name": "config", "mountPath": _CONFIG_DIRECTORY, "readOnly": True}],
     }
 
 
-def _from_secret(desired: DesiredCluster, variable: str, key: str) -> Manifest:
-    reference = {"name": desired.names.proxy, "key": key}
+def _from_secret(applied: AppliedCluster, variable: str, key: str) -> Manifest:
+    reference = {"name": applied.names.proxy, "key": key}
     return {"name": variable, "valueFrom": {"secretKeyRef": reference}}

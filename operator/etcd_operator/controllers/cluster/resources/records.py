@@ -287,7 +287,7 @@ _FIRST_MATCH = Field(union_mode="left_to_right")
 @with_config(ConfigDict(extra="forbid", alias_generator=to_camel))
 @dataclass(frozen=True, kw_only=True)
 class ClusterRecord:
-    """What the members run, and the progress of long operations. See `DesiredCluster` for the fields."""
+    """What the members run, and the progress of long operations. See `AppliedCluster` for the fields."""
 
     version: Literal[1]
     bootstrap_id: DirectoryId

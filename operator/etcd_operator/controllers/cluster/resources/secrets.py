@@ -13,7 +13,7 @@ from typing import Literal
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.tls import ClientTLS, PeerTLS
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_object, with_extra_metadata
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object, with_extra_metadata
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.model import ROOT_USER
 from etcd_operator.core.etcd.options import minor_number
@@ -52,8 +52,8 @@ class LeafRequest:
     server: bool = True
 
 
-def ca_secret_name(desired: DesiredCluster, side: Side) -> str:
-    return desired.names.peer_ca if side == "peer" else desired.names.client_ca
+def ca_secret_name(applied: AppliedCluster, side: Side) -> str:
+    return applied.names.peer_ca if side == "peer" else applied.names.client_ca
 
 
 def ca_common_name(names: Names, side: Side) -> str:
@@ -69,27 +69,27 @@ def requested_tls(cluster: EtcdCluster, side: Side) -> PeerTLS | ClientTLS:
     return cluster.spec.tls.peer if side == "peer" else cluster.spec.tls.client
 
 
-def tls_sides(desired: DesiredCluster) -> tuple[Side, ...]:
-    sides: list[tuple[Side, bool]] = [("peer", desired.peer_tls), ("client", desired.client_tls)]
+def tls_sides(applied: AppliedCluster) -> tuple[Side, ...]:
+    sides: list[tuple[Side, bool]] = [("peer", applied.peer_tls), ("client", applied.client_tls)]
     return tuple(side for side, enabled in sides if enabled)
 
 
-def peer_leaf(desired: DesiredCluster) -> LeafRequest:
-    names = desired.names
+def peer_leaf(applied: AppliedCluster) -> LeafRequest:
+    names = applied.names
     hosts: tuple[str, ...]
-    if minor_number(desired.oldest_version) > LAST_MINOR_WITH_SAN_CHECK:
+    if minor_number(applied.oldest_version) > LAST_MINOR_WITH_SAN_CHECK:
         hosts = (f"*.{names.peer_domain}",)
-    elif desired.spec.tls.peer.issuer_ref:
+    elif applied.spec.tls.peer.issuer_ref:
         # Replacing or adding a member must not depend on the issuer.
         hosts = tuple(names.host(member) for member in names.members(MAX_MEMBERS))
     else:
-        hosts = tuple(names.host(member) for member in desired.members)
+        hosts = tuple(names.host(member) for member in applied.members)
     return LeafRequest(secret=names.peer_certificate, side="peer", common_name=names.peer_common_name, dns_names=hosts)
 
 
-def server_leaf(desired: DesiredCluster) -> LeafRequest:
-    names = desired.names
-    extra = dict.fromkeys((*desired.spec.tls.client.extra_sans, *desired.external_sans))
+def server_leaf(applied: AppliedCluster) -> LeafRequest:
+    names = applied.names
+    extra = dict.fromkeys((*applied.spec.tls.client.extra_sans, *applied.external_sans))
     addresses = tuple(san for san in extra if is_ip_address(san))
     service = (names.client_service, f"{names.client_service}.{names.namespace}", names.client_host())
     return LeafRequest(
@@ -107,33 +107,33 @@ def server_leaf(desired: DesiredCluster) -> LeafRequest:
     )
 
 
-def member_leaf(desired: DesiredCluster, side: Side) -> LeafRequest:
+def member_leaf(applied: AppliedCluster, side: Side) -> LeafRequest:
     """Describe the certificate that the members present on this side."""
-    return peer_leaf(desired) if side == "peer" else server_leaf(desired)
+    return peer_leaf(applied) if side == "peer" else server_leaf(applied)
 
 
-def client_leaf(desired: DesiredCluster) -> LeafRequest:
+def client_leaf(applied: AppliedCluster) -> LeafRequest:
     """Describe the default client certificate. It grants full access, so its common name is etcd's root user."""
     return LeafRequest(
-        secret=desired.names.client_access, side="client", common_name=ROOT_USER, dns_names=("root",), server=False
+        secret=applied.names.client_access, side="client", common_name=ROOT_USER, dns_names=("root",), server=False
     )
 
 
-def operator_leaf(desired: DesiredCluster, side: Side) -> LeafRequest:
+def operator_leaf(applied: AppliedCluster, side: Side) -> LeafRequest:
     """Describe the certificate that the operator requests for itself from a cert-manager issuer.
 
     The operator uses its peer certificate only to test TLS handshakes.
     """
-    name = ca_secret_name(desired, side)
+    name = ca_secret_name(applied, side)
     if side == "client":
-        return replace(client_leaf(desired), secret=name)
-    return LeafRequest(secret=name, side=side, common_name=desired.names.peer_common_name, server=False)
+        return replace(client_leaf(applied), secret=name)
+    return LeafRequest(secret=name, side=side, common_name=applied.names.peer_common_name, server=False)
 
 
-def named_client_leaf(desired: DesiredCluster, client: ClientAccess) -> LeafRequest:
+def named_client_leaf(applied: AppliedCluster, client: ClientAccess) -> LeafRequest:
     """Describe the certificate for an entry of `spec.clients`. With authentication, its common name is an etcd user."""
     return LeafRequest(
-        secret=desired.names.client_secret(client.name),
+        secret=applied.names.client_secret(client.name),
         side="client",
         common_name="" if client.omit_common_name else client.name,
         dns_names=(client.name,),
@@ -141,10 +141,10 @@ def named_client_leaf(desired: DesiredCluster, client: ClientAccess) -> LeafRequ
     )
 
 
-def binding_leaf(desired: DesiredCluster, identity: BindingIdentity) -> LeafRequest:
+def binding_leaf(applied: AppliedCluster, identity: BindingIdentity) -> LeafRequest:
     """Describe the certificate of an API server whose etcd user can access only the binding's key prefix."""
     return LeafRequest(
-        secret=identity.secret_name(desired.names),
+        secret=identity.secret_name(applied.names),
         side="client",
         common_name=identity.user,
         dns_names=("kube-apiserver",),
@@ -152,23 +152,23 @@ def binding_leaf(desired: DesiredCluster, identity: BindingIdentity) -> LeafRequ
     )
 
 
-def client_copy(desired: DesiredCluster, client: str, namespace: str, data: Mapping[str, bytes]) -> Manifest:
+def client_copy(applied: AppliedCluster, client: str, namespace: str, data: Mapping[str, bytes]) -> Manifest:
     """Build a client Secret's copy. Labels identify its owner, because owner references cannot cross namespaces."""
     labels = {
         MANAGED_BY_LABEL: MANAGER,
-        CLIENT_CLUSTER: desired.names.name,
-        CLIENT_NAMESPACE: desired.names.namespace,
+        CLIENT_CLUSTER: applied.names.name,
+        CLIENT_NAMESPACE: applied.names.namespace,
     }
     metadata = {
-        "name": desired.names.client_copy(client),
+        "name": applied.names.client_copy(client),
         "namespace": namespace,
         "labels": labels,
-        "annotations": {CLIENT_UID: desired.uid},
+        "annotations": {CLIENT_UID: applied.uid},
     }
     return {
         "apiVersion": "v1",
         "kind": "Secret",
-        "metadata": with_extra_metadata(desired, "Secret", metadata),
+        "metadata": with_extra_metadata(applied, "Secret", metadata),
         "data": {key: base64.b64encode(value).decode() for key, value in data.items()},
     }
 
@@ -182,7 +182,7 @@ def is_ip_address(name: str) -> bool:
 
 
 def secret(
-    desired: DesiredCluster,
+    applied: AppliedCluster,
     name: str,
     data: Mapping[str, bytes],
     *,
@@ -191,14 +191,14 @@ def secret(
 ) -> Manifest:
     """Build a Secret that the cluster owns. `data` has raw bytes, and `rotation` has additional annotations."""
     encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
-    return owned_object(desired, "Secret", name, {ISSUED_AT: issued_at, **(rotation or {})}, data=encoded)
+    return owned_object(applied, "Secret", name, {ISSUED_AT: issued_at, **(rotation or {})}, data=encoded)
 
 
-def client_endpoints(desired: DesiredCluster) -> str:
-    return f"{desired.client_scheme}://{desired.names.client_host()}:{CLIENT_PORT}"
+def client_endpoints(applied: AppliedCluster) -> str:
+    return f"{applied.client_scheme}://{applied.names.client_host()}:{CLIENT_PORT}"
 
 
-def endpoint_data(desired: DesiredCluster) -> dict[str, bytes]:
+def endpoint_data(applied: AppliedCluster) -> dict[str, bytes]:
     """Return the keys of a client Secret that hold the URLs for gRPC and for HTTP."""
-    http_endpoints = f"{desired.client_scheme}://{desired.names.client_host()}:{HTTP_PORT}"
-    return {"endpoints": client_endpoints(desired).encode(), "http-endpoints": http_endpoints.encode()}
+    http_endpoints = f"{applied.client_scheme}://{applied.names.client_host()}:{HTTP_PORT}"
+    return {"endpoints": client_endpoints(applied).encode(), "http-endpoints": http_endpoints.encode()}

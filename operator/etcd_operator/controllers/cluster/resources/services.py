@@ -5,7 +5,7 @@ that each member has one address.
 """
 
 from etcd_operator.api.cluster.proxy import ProxyService
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_object
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
 from etcd_operator.core.kube.names import (
     CLIENT_PORT,
     HTTP_PORT,
@@ -19,12 +19,12 @@ from etcd_operator.core.kube.names import (
 )
 
 
-def peer_service(desired: DesiredCluster) -> Manifest:
+def peer_service(applied: AppliedCluster) -> Manifest:
     """Build the headless Service. It publishes unready members, which must find each other to become ready."""
     spec = {
         "clusterIP": "None",
         "publishNotReadyAddresses": True,
-        "selector": selector_labels(desired.names.name),
+        "selector": selector_labels(applied.names.name),
         "ports": [
             service_port("client", CLIENT_PORT),
             service_port("peer", PEER_PORT),
@@ -32,17 +32,17 @@ def peer_service(desired: DesiredCluster) -> Manifest:
             service_port("http", HTTP_PORT),
         ],
     }
-    return owned_object(desired, "Service", desired.names.peer_service, spec=spec)
+    return owned_object(applied, "Service", applied.names.peer_service, spec=spec)
 
 
-def client_service(desired: DesiredCluster, *, through_proxy: bool = False) -> Manifest | None:
+def client_service(applied: AppliedCluster, *, through_proxy: bool = False) -> Manifest | None:
     """Build the Service that routes clients to the ready proxies or members.
 
     Returns `None` until bootstrap is recorded, so that no client writes to a cluster that may be abandoned.
     """
-    if not desired.bootstrapped:
+    if not applied.bootstrapped:
         return None
-    name, service = desired.names.name, desired.proxy.service if desired.proxy.enabled else ProxyService()
+    name, service = applied.names.name, applied.proxy.service if applied.proxy.enabled else ProxyService()
     ranges = {"loadBalancerSourceRanges": list(service.load_balancer_source_ranges)}
     spec = {
         "type": service.type,
@@ -54,25 +54,25 @@ def client_service(desired: DesiredCluster, *, through_proxy: bool = False) -> M
         ],
         **(ranges if service.load_balancer_source_ranges else {}),
     }
-    return owned_object(desired, "Service", desired.names.client_service, service.annotations, spec=spec)
+    return owned_object(applied, "Service", applied.names.client_service, service.annotations, spec=spec)
 
 
-def member_services(desired: DesiredCluster) -> list[Manifest]:
+def member_services(applied: AppliedCluster) -> list[Manifest]:
     """Build one Service per member if `spec.access.memberExposure` is NodePort."""
-    if not desired.bootstrapped or desired.spec.access.member_exposure != "NodePort":
+    if not applied.bootstrapped or applied.spec.access.member_exposure != "NodePort":
         return []
-    return [_member_service(desired, member) for member in desired.members]
+    return [_member_service(applied, member) for member in applied.members]
 
 
-def _member_service(desired: DesiredCluster, member: str) -> Manifest:
-    selector = {**selector_labels(desired.names.name), SERVING_LABEL: "true", POD_NAME: member}
+def _member_service(applied: AppliedCluster, member: str) -> Manifest:
+    selector = {**selector_labels(applied.names.name), SERVING_LABEL: "true", POD_NAME: member}
     spec = {
         "type": "NodePort",
         "ipFamilyPolicy": "PreferDualStack",
         "selector": selector,
         "ports": [service_port("client", CLIENT_PORT)],
     }
-    return owned_object(desired, "Service", desired.names.member_service(member), spec=spec)
+    return owned_object(applied, "Service", applied.names.member_service(member), spec=spec)
 
 
 def service_port(name: str, number: int, *, node_port: int | None = None) -> Manifest:

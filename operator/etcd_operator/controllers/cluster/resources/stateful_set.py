@@ -7,8 +7,8 @@ StatefulSet (`Retain`).
 from collections.abc import Mapping
 from copy import deepcopy
 
-from etcd_operator.controllers.cluster.resources.desired import (
-    DesiredCluster,
+from etcd_operator.controllers.cluster.resources.applied import (
+    AppliedCluster,
     owned_object,
     record_annotations,
     with_extra_metadata,
@@ -41,57 +41,57 @@ ETCD_UID = 65532
 STANDALONE_READINESS_PATH = "/readyz?exclude=data_corruption"
 
 
-def stateful_set(desired: DesiredCluster) -> Manifest:
+def stateful_set(applied: AppliedCluster) -> Manifest:
     # Claim templates are immutable, so they do not follow the template hash.
-    claims = [] if desired.in_memory else [_volume_claim(desired)]
-    desired = desired.with_spec_of(desired.stateful_set_hash)
+    claims = [] if applied.in_memory else [_volume_claim(applied)]
+    applied = applied.with_spec_of(applied.stateful_set_hash)
     spec = {
-        "serviceName": desired.names.peer_service,
-        "replicas": desired.replicas,
+        "serviceName": applied.names.peer_service,
+        "replicas": applied.replicas,
         "podManagementPolicy": "Parallel",
         "updateStrategy": {"type": "OnDelete"},
         "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain", "whenDeleted": "Retain"},
         "revisionHistoryLimit": 2,
-        "selector": {"matchLabels": selector_labels(desired.names.name)},
-        "template": _stored_template(desired),
+        "selector": {"matchLabels": selector_labels(applied.names.name)},
+        "template": _stored_template(applied),
         **({"volumeClaimTemplates": claims} if claims else {}),
     }
-    records = record_annotations(desired, "StatefulSet")
-    return owned_object(desired, "StatefulSet", desired.names.stateful_set, records, spec=spec)
+    records = record_annotations(applied, "StatefulSet")
+    return owned_object(applied, "StatefulSet", applied.names.stateful_set, records, spec=spec)
 
 
-def _stored_template(desired: DesiredCluster) -> Manifest:
-    """Return the pod template that is stored for `desired.stateful_set_hash`.
+def _stored_template(applied: AppliedCluster) -> Manifest:
+    """Return the pod template that is stored for `applied.stateful_set_hash`.
 
     An earlier operator version may have generated it. Without a stored template, it is generated from the spec.
     """
-    rendering = desired.renderings.get(desired.stateful_set_hash)
-    template = deepcopy(rendering.pod_template) if rendering else render_pod_template(desired)
-    annotations = {TEMPLATE_HASH: desired.stateful_set_hash, **desired.ca_annotations}
-    labels = {SERVING_LABEL: "false"} if desired.is_closed_to_clients else {}
+    rendering = applied.renderings.get(applied.stateful_set_hash)
+    template = deepcopy(rendering.pod_template) if rendering else render_pod_template(applied)
+    annotations = {TEMPLATE_HASH: applied.stateful_set_hash, **applied.ca_annotations}
+    labels = {SERVING_LABEL: "false"} if applied.is_closed_to_clients else {}
     return {**template, "metadata": merge(template["metadata"], {"annotations": annotations, "labels": labels})}
 
 
-def render_pod_template(desired: DesiredCluster) -> Manifest:
-    """Build the pod template that this operator version generates for `desired.spec`. A change needs a restart."""
-    template: Manifest = merge(_pod_template(desired), overlay_of(desired.spec.pod_template))
+def render_pod_template(applied: AppliedCluster) -> Manifest:
+    """Build the pod template that this operator version generates for `applied.spec`. A change needs a restart."""
+    template: Manifest = merge(_pod_template(applied), overlay_of(applied.spec.pod_template))
     return template
 
 
-def member_pod(desired: DesiredCluster, old: Manifest) -> Manifest:
+def member_pod(applied: AppliedCluster, old: Manifest) -> Manifest:
     """Return the pod that the StatefulSet controller would create in place of `old`, for a dry run.
 
     This follows newStatefulSetPod in Kubernetes (pkg/controller/statefulset).
     """
-    template = stateful_set(desired)["spec"]["template"]
+    template = stateful_set(applied)["spec"]["template"]
     identity = old["metadata"]
     name = identity["name"]
     labels = {key: value for key, value in identity.get("labels", {}).items() if key in CONTROLLER_LABELS}
     # blockOwnerDeletion would require the permission to update the StatefulSet's finalizers.
     owners = [{**owner, "blockOwnerDeletion": False} for owner in identity.get("ownerReferences", ())]
     volumes = template["spec"]["volumes"]
-    if not desired.in_memory:
-        volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": desired.names.claim(name)}}, *volumes]
+    if not applied.in_memory:
+        volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": applied.names.claim(name)}}, *volumes]
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -102,30 +102,30 @@ def member_pod(desired: DesiredCluster, old: Manifest) -> Manifest:
             "labels": template["metadata"]["labels"] | labels,
             "ownerReferences": owners,
         },
-        "spec": {**template["spec"], "hostname": name, "subdomain": desired.names.peer_service, "volumes": volumes},
+        "spec": {**template["spec"], "hostname": name, "subdomain": applied.names.peer_service, "volumes": volumes},
     }
 
 
-def _pod_template(desired: DesiredCluster) -> Manifest:
-    image = desired.spec.image
+def _pod_template(applied: AppliedCluster) -> Manifest:
+    image = applied.spec.image
     return {
         "metadata": {
-            "labels": {**object_labels(desired.names.name), SERVING_LABEL: "true"},
+            "labels": {**object_labels(applied.names.name), SERVING_LABEL: "true"},
         },
         "spec": {
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
             "imagePullSecrets": [{"name": secret.name} for secret in image.pull_secrets],
             "securityContext": restricted_pod(ETCD_UID),
-            "affinity": spread_affinity(selector_labels(desired.names.name)),
-            "containers": [_etcd_container(desired)],
-            "volumes": _volumes(desired),
+            "affinity": spread_affinity(selector_labels(applied.names.name)),
+            "containers": [_etcd_container(applied)],
+            "volumes": _volumes(applied),
         },
     }
 
 
-def _etcd_container(desired: DesiredCluster) -> Manifest:
-    spec = desired.spec
+def _etcd_container(applied: AppliedCluster) -> Manifest:
+    spec = applied.spec
     return {
         "name": "etcd",
         "image": spec.image.reference(spec.version),
@@ -146,7 +146,7 @@ def _etcd_container(desired: DesiredCluster) -> Manifest:
         "securityContext": restricted_container(),
         **_probes(),
         "resources": dict(spec.resources),
-        "volumeMounts": _volume_mounts(desired),
+        "volumeMounts": _volume_mounts(applied),
     }
 
 
@@ -174,61 +174,61 @@ def http_probe(port: str, path: str, *, period: int, failures: int) -> Manifest:
     }
 
 
-def _volume_mounts(desired: DesiredCluster) -> list[Manifest]:
+def _volume_mounts(applied: AppliedCluster) -> list[Manifest]:
     mounts = [
         {"name": "data", "mountPath": DATA_MOUNT_PATH},
-        {"name": "config", "mountPath": desired.names.config_mount_path},
+        {"name": "config", "mountPath": applied.names.config_mount_path},
     ]
-    if desired.client_tls:
+    if applied.client_tls:
         mounts.append({"name": "server", "mountPath": "/tls/server"})
-    if desired.peer_tls:
+    if applied.peer_tls:
         mounts.append({"name": "peer", "mountPath": "/tls/peer"})
     return mounts
 
 
-def _volumes(desired: DesiredCluster) -> list[Manifest]:
-    names = desired.names
+def _volumes(applied: AppliedCluster) -> list[Manifest]:
+    names = applied.names
     volumes: list[Manifest] = [{"name": "config", "configMap": {"name": names.config_map}}]
-    if desired.in_memory:
-        tmpfs = {"medium": "Memory", "sizeLimit": str(desired.spec.storage.size)}
+    if applied.in_memory:
+        tmpfs = {"medium": "Memory", "sizeLimit": str(applied.spec.storage.size)}
         volumes.append({"name": "data", "emptyDir": tmpfs})
-    if desired.client_tls:
+    if applied.client_tls:
         volumes.append({"name": "server", "secret": {"secretName": names.server_certificate}})
-    if desired.peer_tls:
+    if applied.peer_tls:
         volumes.append({"name": "peer", "secret": {"secretName": names.peer_certificate}})
     return volumes
 
 
-def _volume_claim(desired: DesiredCluster) -> Manifest:
-    storage = desired.spec.storage
+def _volume_claim(applied: AppliedCluster) -> Manifest:
+    storage = applied.spec.storage
     spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": str(storage.size)}}}
     if storage.storage_class_name is not None:
         spec["storageClassName"] = storage.storage_class_name
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": desired.live_claim_metadata or claim_template_metadata(desired),
+        "metadata": applied.live_claim_metadata or claim_template_metadata(applied),
         "spec": spec,
     }
 
 
-def claim_template_metadata(desired: DesiredCluster) -> Manifest:
+def claim_template_metadata(applied: AppliedCluster) -> Manifest:
     """Build the metadata of the claim template for a new StatefulSet."""
-    annotations = {ORIGIN: desired.names.origin}
-    extra = desired.object_metadata.of_kind("PersistentVolumeClaim")
+    annotations = {ORIGIN: applied.names.origin}
+    extra = applied.object_metadata.of_kind("PersistentVolumeClaim")
     if extra.labels or extra.annotations:
         # The digest shows whether the template is current, even if a webhook changes the values.
         annotations[SETTINGS_DIGEST] = digest(extra.model_dump())
-    metadata = {"name": "data", "labels": object_labels(desired.names.name), "annotations": annotations}
-    return with_extra_metadata(desired, "PersistentVolumeClaim", metadata)
+    metadata = {"name": "data", "labels": object_labels(applied.names.name), "annotations": annotations}
+    return with_extra_metadata(applied, "PersistentVolumeClaim", metadata)
 
 
-def pod_disruption_budget(desired: DesiredCluster, max_unavailable: int = 1) -> Manifest | None:
+def pod_disruption_budget(applied: AppliedCluster, max_unavailable: int = 1) -> Manifest | None:
     """Build the budget, or return `None` for a single member, which has no redundancy to protect."""
-    if len(desired.members) == 1:
+    if len(applied.members) == 1:
         return None
-    spec = {"maxUnavailable": max_unavailable, "selector": {"matchLabels": selector_labels(desired.names.name)}}
-    return owned_object(desired, "PodDisruptionBudget", desired.names.disruption_budget, spec=spec)
+    spec = {"maxUnavailable": max_unavailable, "selector": {"matchLabels": selector_labels(applied.names.name)}}
+    return owned_object(applied, "PodDisruptionBudget", applied.names.disruption_budget, spec=spec)
 
 
 def spread_affinity(selector: Mapping[str, str]) -> Manifest:

@@ -10,13 +10,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess, PrefixOwner
-from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
-from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.access import (
+from etcd_operator.controllers.cluster.state.applied.access import (
     is_compaction_disabled,
     is_operator_user,
     stored_identities,
 )
+from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.prefix_owners import MAX_PREFIX_OWNERS, owner_changes, prefix_owners
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, trusted_bundle
 from etcd_operator.core.apiserver.identity import BindingIdentity
@@ -71,7 +71,7 @@ class User:
 
 def requested_users(state: ClusterState) -> list[User]:
     """Return all users that are requested, including the refused ones."""
-    if not state.desired.wants_access_control:
+    if not state.applied.wants_access_control:
         return []
     return [*_client_users(state), *_binding_users(state)]
 
@@ -91,7 +91,7 @@ def _client_user(state: ClusterState, client: ClientAccess, *, is_refused: bool)
             "or set the client's permissions to [] to keep managing it yourself."
         )
     permissions = (Permission.for_prefix(item.prefix, _ACCESS[item.access]) for item in client.permissions or ())
-    secret = state.desired.names.client_secret(client.name)
+    secret = state.applied.names.client_secret(client.name)
     return User(name=client.name, secret=secret, permissions=frozenset(permissions), refusal=refusal)
 
 
@@ -121,7 +121,7 @@ def _binding_users(state: ClusterState) -> Iterator[User]:
 
 def allowed_identities(state: ClusterState) -> list[BindingIdentity]:
     """Return the identities that have a Secret and whose namespace may use the cluster."""
-    namespaces = {state.desired.names.namespace, *state.observed.cluster.spec.access.binding_namespaces}
+    namespaces = {state.applied.names.namespace, *state.observed.cluster.spec.access.binding_namespaces}
     return [identity for identity in stored_identities(state.observed) if identity.namespace in namespaces]
 
 
@@ -130,7 +130,7 @@ def _binding_user(
 ) -> User:
     return User(
         name=identity.user,
-        secret=identity.secret_name(state.desired.names),
+        secret=identity.secret_name(state.applied.names),
         permissions=frozenset({Permission.for_prefix(identity.key_prefix, Access.READ_WRITE)}),
         identity=identity,
         is_retained=is_retained,
@@ -154,7 +154,7 @@ def _binding_refusal(
             "Secrets of the users that status.accessControl lists as Retained."
         )
     taken = [other.key_prefix for other in accepted if other.namespace != identity.namespace]
-    if identity.namespace != state.desired.names.namespace and not has_reservation:
+    if identity.namespace != state.applied.names.namespace and not has_reservation:
         taken += _prefixes_of_clients(state)
     if any(overlaps(prefix, identity.key_prefix) for prefix in taken):
         return (
@@ -193,14 +193,14 @@ def _has_access(state: ClusterState, identity: BindingIdentity, *, has_reservati
     store = state.observed.auth
     if store is None:
         return True  # No user is created or deleted until etcd can be read.
-    is_enforced = state.desired.is_closed_to_clients or (state.desired.access is not None and store.status.enabled)
+    is_enforced = state.applied.is_closed_to_clients or (state.applied.access is not None and store.status.enabled)
     return identity.user in store.users or (has_reservation and not is_enforced)
 
 
 def pending_owner_changes(state: ClusterState) -> list[AuthChange]:
     """Return the requests that record the owners of prefixes. Without access control, nothing waits for them."""
     observed = state.observed
-    if not state.desired.wants_access_control:
+    if not state.applied.wants_access_control:
         reserving = [binding.identity for binding in observed.bindings or () if binding.has_reservation]
         return owner_changes(observed, reserving[:MAX_BINDING_USERS], ())
     users = [user.identity for user in _binding_users(state) if user.identity and not user.refusal]
@@ -222,13 +222,13 @@ def _prefixes_of_clients(state: ClusterState) -> list[str]:
 
 def owned_users(state: ClusterState, store: AuthStore) -> set[str]:
     """Return the names of the operator's users for which etcd has the user or its role."""
-    return {user for user in (*store.users, *store.roles) if is_operator_user(state.desired.access, store, user)}
+    return {user for user in (*store.users, *store.roles) if is_operator_user(state.applied.access, store, user)}
 
 
 def pending_auth_changes(state: ClusterState, store: AuthStore) -> list[AuthChange]:
     """Return the requests that make etcd match the spec, in the order in which they must be sent."""
-    record = state.desired.access
-    if state.desired.wants_access_control:
+    record = state.applied.access
+    if state.applied.wants_access_control:
         wanted = {user.name: user.permissions for user in requested_users(state) if not user.refusal}
         return changes_to_enforce(store, wanted, owned_users(state, store))
     if record is None or record.was_enabled is not False:
@@ -274,7 +274,7 @@ def clients_with_certificates(state: ClusterState) -> list[ClientAccess]:
 
 def depends_on_users(state: ClusterState) -> bool:
     """Whether the operator manages etcd's users, or withholds a client's certificate because of them."""
-    if state.desired.wants_access_control or state.desired.access:
+    if state.applied.wants_access_control or state.applied.access:
         return True
     return not all(_may_have_certificate(state, user) for user in _client_users(state))
 
@@ -284,7 +284,7 @@ def _may_have_certificate(state: ClusterState, user: User) -> bool:
         return False
     if has_certificate(state, user.name):
         return True
-    return _is_confined(state, user) if state.desired.wants_access_control else state.observed.auth is not None
+    return _is_confined(state, user) if state.applied.wants_access_control else state.observed.auth is not None
 
 
 def _is_compacting(state: ClusterState) -> bool:
@@ -293,16 +293,16 @@ def _is_compacting(state: ClusterState) -> bool:
     This reads the stored settings instead of the spec, because operator versions can generate different settings from
     the same spec.
     """
-    rendering = state.desired.renderings.get(state.desired.template_hash)
+    rendering = state.applied.renderings.get(state.applied.template_hash)
     return rendering is not None and bool(rendering.settings.get("auto-compaction-retention"))
 
 
 def start_blocker(state: ClusterState) -> str | None:
     """Return why the operator must not begin to manage users, or `None` if it may."""
-    if not state.desired.client_tls:
+    if not state.applied.client_tls:
         return "The members run without client TLS. Move the data to an EtcdCluster with client TLS."
     reported = (member.report.version for member in state.membership.members if member.report)
-    for version in (state.desired.oldest_version, *reported):
+    for version in (state.applied.oldest_version, *reported):
         minimum = MIN_ACCESS_CONTROL_VERSIONS.get(minor_number(version), version)
         if version_number(version) < version_number(minimum):
             return f"A member runs etcd {version}, which has permission bypasses. All must run {minimum} or later."
@@ -310,12 +310,12 @@ def start_blocker(state: ClusterState) -> str | None:
 
 
 def _compaction_blocker(state: ClusterState) -> str | None:
-    desired = state.desired
-    if not desired.wants_access_control or not state.observed.bindings:
+    applied = state.applied
+    if not applied.wants_access_control or not state.observed.bindings:
         return None
     if is_compaction_disabled(state.observed.cluster.spec):
         return _COMPACTION_REFUSAL
-    is_restarting = desired.target_hash != desired.template_hash
+    is_restarting = applied.target_hash != applied.template_hash
     if _is_compacting(state) or is_restarting:
         return None
     return (
@@ -326,10 +326,10 @@ def _compaction_blocker(state: ClusterState) -> str | None:
 
 def access_control_problem(state: ClusterState) -> str | None:
     """Describe what the owner of the cluster must change. A tenant's binding with a bad prefix is not included."""
-    desired, error = state.desired, state.observed.auth_error
-    if not desired.bootstrapped or not depends_on_users(state):
+    applied, error = state.applied, state.observed.auth_error
+    if not applied.bootstrapped or not depends_on_users(state):
         return None
-    if desired.wants_access_control and desired.access is None and (blocker := start_blocker(state)):
+    if applied.wants_access_control and applied.access is None and (blocker := start_blocker(state)):
         return sentences("Access control is not enabled.", blocker)
     if error is not None and error.kind in (ErrorKind.AUTH, ErrorKind.OTHER):
         return f"Cannot read etcd's users and roles: {error.message}. Check them with 'etcdctl role list'."
@@ -339,7 +339,7 @@ def access_control_problem(state: ClusterState) -> str | None:
 def are_clients_kept_out(state: ClusterState) -> bool:
     """Whether no member is an endpoint for clients, because the users and roles are not applied yet."""
     pods = state.observed.objects.pods.values()
-    return state.desired.is_closed_to_clients and all(pod.labels.get(SERVING_LABEL) != "true" for pod in pods)
+    return state.applied.is_closed_to_clients and all(pod.labels.get(SERVING_LABEL) != "true" for pod in pods)
 
 
 def is_shared_root_trusted(state: ClusterState) -> bool:
@@ -348,8 +348,8 @@ def is_shared_root_trusted(state: ClusterState) -> bool:
     Without access control, API servers receive a certificate for etcd's user `root`. That certificate grants full
     access until its CA is rotated.
     """
-    record = state.desired.access
-    if record is None or not record.shared_root_ca or not state.desired.wants_access_control:
+    record = state.applied.access
+    if record is None or not record.shared_root_ca or not state.applied.wants_access_control:
         return False
-    trusted = bundle_certificates(trusted_bundle(state.observed, state.desired, "client"))
+    trusted = bundle_certificates(trusted_bundle(state.observed, state.applied, "client"))
     return record.shared_root_ca in map(ca_bundle_digest, trusted)

@@ -26,6 +26,6 @@ def has_restored_anonymous_alarm(state: ClusterState) -> bool:
 
     Such an alarm came with the backup. The members cannot differ, because all were restored from the same snapshot.
     """
-    restored = state.desired.restored
+    restored = state.applied.restored
     is_starting = restored is not None and restored.phase == "Starting"
     return is_starting and Alarm(member_id=0, kind=AlarmKind.CORRUPT) in state.membership.alarms

@@ -22,7 +22,7 @@ from typing import Self
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.tls import IssuerReference
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.core.kube.names import CLIENT_CA_DIGEST, PEER_CA_DIGEST
 from etcd_operator.core.kube.views import Pod
@@ -205,7 +205,7 @@ def trust_digest(certificates: bytes) -> str:
     return ".".join(hashlib.sha256(pem).hexdigest()[:16] for pem in pems)
 
 
-def sides_to_restart_for(desired: DesiredCluster, pod: Pod) -> tuple[Side, ...]:
+def sides_to_restart_for(applied: AppliedCluster, pod: Pod) -> tuple[Side, ...]:
     """Return the sides on which the pod must restart to load the current CA bundle.
 
     A side is included if the pod's trusted CAs differ from the desired ones but overlap with them. A rolling restart
@@ -213,7 +213,7 @@ def sides_to_restart_for(desired: DesiredCluster, pod: Pod) -> tuple[Side, ...]:
     """
     return tuple(
         side
-        for side, actual, expected in _actual_and_desired_digests(desired, pod)
+        for side, actual, expected in _actual_and_desired_digests(applied, pod)
         if actual != expected and actual & expected
     )
 
@@ -224,16 +224,16 @@ def trusts_only(pod: Pod, side: Side, certificate: bytes) -> bool:
     return pod.annotations.get(key) == trust_digest(certificate)
 
 
-def has_disjoint_trust(desired: DesiredCluster, pod: Pod) -> bool:
+def has_disjoint_trust(applied: AppliedCluster, pod: Pod) -> bool:
     """Whether there is a side on which the pod trusts none of the desired CAs."""
-    return any(not actual & expected for _, actual, expected in _actual_and_desired_digests(desired, pod))
+    return any(not actual & expected for _, actual, expected in _actual_and_desired_digests(applied, pod))
 
 
-def _actual_and_desired_digests(desired: DesiredCluster, pod: Pod) -> list[tuple[Side, set[str], set[str]]]:
+def _actual_and_desired_digests(applied: AppliedCluster, pod: Pod) -> list[tuple[Side, set[str], set[str]]]:
     annotations = pod.annotations
     sides: tuple[tuple[Side, str, str], ...] = (
-        ("peer", PEER_CA_DIGEST, desired.peer_ca_digest),
-        ("client", CLIENT_CA_DIGEST, desired.client_ca_digest),
+        ("peer", PEER_CA_DIGEST, applied.peer_ca_digest),
+        ("client", CLIENT_CA_DIGEST, applied.client_ca_digest),
     )
     return [
         (side, set(annotations.get(key, "").split(".")), set(expected.split(".")))

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.state.applied.access import is_operator_user
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.access import is_operator_user
 from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation
 from etcd_operator.core.kube.names import (
     ACCEPTS_CLIENTS,
@@ -25,7 +25,7 @@ from etcd_operator.core.problem import sentences
 
 def clients_by_name(state: ClusterState) -> dict[str, ClientAccess]:
     """Return the clients that get certificates. An adopted cluster without client TLS has none."""
-    return {client.name: client for client in state.observed.cluster.spec.clients} if state.desired.client_tls else {}
+    return {client.name: client for client in state.observed.cluster.spec.clients} if state.applied.client_tls else {}
 
 
 def refused_clients(state: ClusterState) -> set[str]:
@@ -33,20 +33,20 @@ def refused_clients(state: ClusterState) -> set[str]:
 
     Without access control, only a first certificate is refused. It would keep that access when the permissions apply.
     """
-    store, desired = state.observed.auth, state.desired
+    store, applied = state.observed.auth, state.applied
     if store is None:
         return set()
     return {
         name
         for name, client in clients_by_name(state).items()
-        if client.permissions and name in store.users and not is_operator_user(desired.access, store, name)
-        if desired.wants_access_control or not has_certificate(state, name)
+        if client.permissions and name in store.users and not is_operator_user(applied.access, store, name)
+        if applied.wants_access_control or not has_certificate(state, name)
     }
 
 
 def has_certificate(state: ClusterState, client: str) -> bool:
     """Whether the client's Secret has a certificate with the client's name."""
-    data = state.observed.objects.secret_data(state.desired.names.client_secret(client))
+    data = state.observed.objects.secret_data(state.applied.names.client_secret(client))
     try:
         return inspect(data.get("tls.crt", b"")).common_name == client
     except PKIError:
@@ -134,12 +134,12 @@ def accepts_copies(namespace: KubeObject | None, source_namespace: str) -> bool:
 
 def client_problems(state: ClusterState) -> str | None:
     """Describe what prevents writing or deleting client Secrets, with remedies. Return `None` if nothing does."""
-    return (sentences(*_problems(state)) or None) if state.desired.bootstrapped else None
+    return (sentences(*_problems(state)) or None) if state.applied.bootstrapped else None
 
 
 def _problems(state: ClusterState) -> Iterator[str]:
     observed, copies = state.observed, requested_copies(state)
-    if observed.cluster.spec.clients and not state.desired.client_tls:
+    if observed.cluster.spec.clients and not state.applied.client_tls:
         yield "No certificates are issued for spec.clients because client TLS is disabled."
     for client in clients_by_name(state):
         if (name := observed.names.client_secret(client)) in observed.client_secrets.name_conflicts:

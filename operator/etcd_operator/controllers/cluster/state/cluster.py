@@ -6,24 +6,24 @@ from typing import Self
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.secrets import tls_sides
-from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
-from etcd_operator.controllers.cluster.state.desired.access import compaction_problems
-from etcd_operator.controllers.cluster.state.desired.cluster import compute_desired_cluster
-from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem
-from etcd_operator.controllers.cluster.state.desired.rendering import (
+from etcd_operator.controllers.cluster.state.applied.access import compaction_problems
+from etcd_operator.controllers.cluster.state.applied.cluster import compute_applied_cluster
+from etcd_operator.controllers.cluster.state.applied.downgrade import downgrade_problem
+from etcd_operator.controllers.cluster.state.applied.rendering import (
     find_spec_problems,
     pending_spec_paths,
     target_spec,
 )
-from etcd_operator.controllers.cluster.state.desired.upgrade import (
+from etcd_operator.controllers.cluster.state.applied.upgrade import (
     adoption_problem,
     must_finish_upgrade,
     newest_assigned_spec,
     upgrade_problem,
     version_mismatch,
 )
+from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
 from etcd_operator.controllers.cluster.state.members import Membership, evaluate_membership
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.preflight import (
@@ -60,7 +60,7 @@ class ClusterState:
 
     observed: Observation
     proof: BootstrapProof
-    desired: DesiredCluster
+    applied: AppliedCluster
     membership: Membership
     problems: tuple[str, ...]
     version_problem: Problem | None
@@ -82,41 +82,41 @@ class ClusterState:
     @classmethod
     def of(cls, observed: Observation, activity: Mapping[str, Callable[["ClusterState"], bool]]) -> Self:
         evidence = find_bootstrap_proof(observed)
-        desired = compute_desired_cluster(observed, evidence)
-        preflight_problem = find_preflight_problem(observed, desired)
-        observed = limit_scale_up(observed, desired)
+        applied = compute_applied_cluster(observed, evidence)
+        preflight_problem = find_preflight_problem(observed, applied)
+        observed = limit_scale_up(observed, applied)
         spec = observed.cluster.spec
         initialized = find_cluster_record(observed) is not None
-        adoption = None if initialized else adoption_problem(spec, desired.spec)
+        adoption = None if initialized else adoption_problem(spec, applied.spec)
         return cls(
             observed=observed,
             proof=evidence,
-            desired=desired,
-            membership=evaluate_membership(observed, desired),
+            applied=applied,
+            membership=evaluate_membership(observed, applied),
             problems=(
                 *find_spec_problems(spec),
                 *compaction_problems(observed),
                 *([adoption] if adoption else []),
                 *(_template_problems(observed) if evidence.cluster_id else provided_ca_problems(observed)),
             ),
-            version_problem=_version_problem(observed, desired),
-            version_mismatch=version_mismatch(observed, desired),
-            pending=pending_spec_paths(_requested_spec(observed, desired), desired.spec),
+            version_problem=_version_problem(observed, applied),
+            version_mismatch=version_mismatch(observed, applied),
+            pending=pending_spec_paths(_requested_spec(observed, applied), applied.spec),
             initialized=initialized,
-            rotating_ca=_find_rotating_ca(observed, desired),
+            rotating_ca=_find_rotating_ca(observed, applied),
             preflight_problem=preflight_problem,
             activity=activity,
         )
 
 
-def _version_problem(observed: Observation, desired: DesiredCluster) -> Problem | None:
+def _version_problem(observed: Observation, applied: AppliedCluster) -> Problem | None:
     requested = observed.cluster.spec
-    if not desired.bootstrapped:
+    if not applied.bootstrapped:
         return None  # The bootstrap starts over with the new version.
-    running = newest_assigned_spec(desired) if must_finish_upgrade(observed, desired, requested) else desired.spec
+    running = newest_assigned_spec(applied) if must_finish_upgrade(observed, applied, requested) else applied.spec
     if message := downgrade_problem(running.version, requested):
         return Problem(reason=Reason.DOWNGRADE_REJECTED, message=message)
-    if not desired.target_hash and (message := upgrade_problem(observed, running, requested)):
+    if not applied.target_hash and (message := upgrade_problem(observed, running, requested)):
         return Problem(reason=Reason.UPGRADE_REJECTED, message=message)
     return None
 
@@ -125,11 +125,11 @@ def _template_problems(observed: Observation) -> list[str]:
     return [f"The API server rejects the member pods: {refusal}" for refusal in observed.template_rejections.values()]
 
 
-def _requested_spec(observed: Observation, desired: DesiredCluster) -> EtcdClusterSpec:
+def _requested_spec(observed: Observation, applied: AppliedCluster) -> EtcdClusterSpec:
     """Return the user's spec. After bootstrap, ignore the volume size, which changes without a restart."""
-    return target_spec(observed.cluster.spec, desired.spec) if desired.bootstrapped else observed.cluster.spec
+    return target_spec(observed.cluster.spec, applied.spec) if applied.bootstrapped else observed.cluster.spec
 
 
-def _find_rotating_ca(observed: Observation, desired: DesiredCluster) -> StoredCA | None:
-    cas = (signing_ca(observed, desired, side) for side in tls_sides(desired))
+def _find_rotating_ca(observed: Observation, applied: AppliedCluster) -> StoredCA | None:
+    cas = (signing_ca(observed, applied, side) for side in tls_sides(applied))
     return next((ca for ca in cas if ca and ca.phase is not Phase.IDLE), None)

@@ -12,7 +12,7 @@ FENCED_MESSAGE = "A migration has fenced the cluster, which blocks all writes."
 
 def stale_fences(state: ClusterState) -> frozenset[str]:
     """Return the IDs of the active fences that the last restore or rollback must disarm."""
-    restored = state.desired.restored
+    restored = state.applied.restored
     return state.membership.fences.intersection(restored.stale_fences if restored else ())
 
 
@@ -27,5 +27,5 @@ def describe_lifting(state: ClusterState) -> str:
     """Tell the user how to lift the fence. The source and the target of a migration must never both accept writes."""
     return (
         "If the other etcd of the migration (its source or its target) accepts no writes, you can lift the fence with "
-        f"'kubectl etcd ctl {state.desired.names.name} -n {state.observed.cluster.metadata.namespace} -- alarm disarm'."
+        f"'kubectl etcd ctl {state.applied.names.name} -n {state.observed.cluster.metadata.namespace} -- alarm disarm'."
     )

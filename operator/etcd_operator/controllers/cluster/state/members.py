@@ -15,7 +15,7 @@ from typing import Literal
 
 from etcd_operator.api.cluster.defragmentation import DefragmentingMember
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.diagnosis import (
     diagnose_claim,
     diagnose_pod,
@@ -282,14 +282,14 @@ class Membership:
         return None
 
 
-def evaluate_membership(observed: Observation, desired: DesiredCluster) -> Membership:
-    """Evaluate each member of `desired` against the observation."""
-    etcd_list, confirmed = member_list(observed, desired.cluster_id)
+def evaluate_membership(observed: Observation, applied: AppliedCluster) -> Membership:
+    """Evaluate each member of `applied` against the observation."""
+    etcd_list, confirmed = member_list(observed, applied.cluster_id)
     by_name = {member.name: member for member in etcd_list.members} if etcd_list else {}
     by_url = {url: member for member in (etcd_list.members if etcd_list else ()) for url in member.peer_urls}
     members = tuple(
-        _evaluate_member(observed, desired, name, by_url.get(desired.peer_url(name)) or by_name.get(name))
-        for name in desired.members
+        _evaluate_member(observed, applied, name, by_url.get(applied.peer_url(name)) or by_name.get(name))
+        for name in applied.members
     )
     return Membership(
         members=members,
@@ -300,12 +300,12 @@ def evaluate_membership(observed: Observation, desired: DesiredCluster) -> Membe
 
 
 def _evaluate_member(
-    observed: Observation, desired: DesiredCluster, name: str, list_entry: Member | None
+    observed: Observation, applied: AppliedCluster, name: str, list_entry: Member | None
 ) -> MemberState:
     pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
-    foreign = _is_foreign(answer, desired.cluster_id)
-    problem = _diagnose_foreign_volume(observed, desired, name) or _diagnose_member(observed, name, pod)
-    if problem and desired.awaits_backup and problem.reason == Reason.DATA_MISSING:
+    foreign = _is_foreign(answer, applied.cluster_id)
+    problem = _diagnose_foreign_volume(observed, applied, name) or _diagnose_member(observed, name, pod)
+    if problem and applied.awaits_backup and problem.reason == Reason.DATA_MISSING:
         problem = None  # The member is meant to exit until the backup has been restored to its volume.
     cause = _diagnose_health(name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem)
     attempt, maintenance = defragmenting_member(observed), None
@@ -362,11 +362,11 @@ def describe_defragmenting_member(name: str) -> str:
     return f"Member {name} is being defragmented, and serves no requests until it finishes."
 
 
-def _diagnose_foreign_volume(observed: Observation, desired: DesiredCluster, name: str) -> Problem | None:
+def _diagnose_foreign_volume(observed: Observation, applied: AppliedCluster, name: str) -> Problem | None:
     """Return a problem if the member's claim records the data of another etcd cluster."""
     claim = observed.claim_of(name)
     record = volume_record(claim, name) if claim else None
-    if record is None or not desired.cluster_id or record.cluster_id == desired.cluster_id:
+    if record is None or not applied.cluster_id or record.cluster_id == applied.cluster_id:
         return None
     if record.cluster_id in replaced_ids(observed):
         return None  # A restore, a rollback or a quorum recovery updates the claims last.

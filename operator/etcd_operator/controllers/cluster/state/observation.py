@@ -341,14 +341,14 @@ class Observation:
         claim = self.claim_of(member)
         return claim is not None and claim.is_terminating
 
-    def is_applied(self, desired: Manifest, live: KubeObject | None) -> bool:
-        """Whether `live` matches `desired`, or is still what the API server mutated `desired` into."""
+    def is_applied(self, wanted: Manifest, live: KubeObject | None) -> bool:
+        """Whether `live` matches `wanted`, or is still what the API server mutated `wanted` into."""
         if live is None:
             return False
-        if is_satisfied(desired, live.raw):
+        if is_satisfied(wanted, live.raw):
             return True
-        key = (desired["kind"], desired["metadata"]["name"])
-        return self.accepted_mutations.get(key) == (desired["metadata"]["annotations"][DIGEST], write_version(live))
+        key = (wanted["kind"], wanted["metadata"]["name"])
+        return self.accepted_mutations.get(key) == (wanted["metadata"]["annotations"][DIGEST], write_version(live))
 
 
 def write_version(live: KubeObject) -> str:

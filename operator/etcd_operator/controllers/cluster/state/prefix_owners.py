@@ -11,7 +11,7 @@ The previous owner's role is deleted when a binding uses the prefix.
 from collections.abc import Iterable
 
 from etcd_operator.api.cluster.access import PrefixOwner
-from etcd_operator.controllers.cluster.state.desired.access import stored_identities
+from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.prefixes import (

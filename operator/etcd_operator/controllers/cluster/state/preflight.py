@@ -12,7 +12,7 @@ from enum import IntEnum
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import decode_record
 from etcd_operator.controllers.cluster.resources.secrets import ca_secret_name, tls_sides
 from etcd_operator.controllers.cluster.state.ca import parse_stored_ca
@@ -44,28 +44,28 @@ class PreflightProblem(Problem):
     scope: Scope
 
 
-def find_preflight_problem(observed: Observation, desired: DesiredCluster) -> PreflightProblem | None:
+def find_preflight_problem(observed: Observation, applied: AppliedCluster) -> PreflightProblem | None:
     """The most severe problem, or `None` if the cluster can be reconciled."""
     blockers = (
-        *_unreadable_records(observed, desired),
+        *_unreadable_records(observed, applied),
         *_copied_records(observed),
-        *_copied_cas(observed, desired),
-        *_conflicts(observed, desired),
-        *_unexpected_data(observed, desired),
+        *_copied_cas(observed, applied),
+        *_conflicts(observed, applied),
+        *_unexpected_data(observed, applied),
     )
     return max(blockers, key=lambda blocker: blocker.scope, default=None)
 
 
-def limit_scale_up(observed: Observation, desired: DesiredCluster) -> Observation:
+def limit_scale_up(observed: Observation, applied: AppliedCluster) -> Observation:
     """Lower `spec.members` to the largest odd size that needs no pod or claim name of another application.
 
     The StatefulSet controller mounts any claim with a matching name. The limit never removes a member.
     """
     spec = observed.cluster.spec
-    size = _current_size(desired)
+    size = _current_size(applied)
     ordinals = (member_ordinal(manifest, observed.names) for manifest in observed.objects.foreign)
     taken = [ordinal for ordinal in ordinals if ordinal is not None and size <= ordinal < spec.members]
-    if not taken or not desired.bootstrapped:
+    if not taken or not applied.bootstrapped:
         return observed
     available = min(taken)
     largest_odd = available if available % 2 else available - 1
@@ -73,23 +73,23 @@ def limit_scale_up(observed: Observation, desired: DesiredCluster) -> Observatio
     return replace(observed, cluster=observed.cluster.model_copy(update={"spec": limited}))
 
 
-def _current_size(desired: DesiredCluster) -> int:
+def _current_size(applied: AppliedCluster) -> int:
     """The highest member ordinal plus one. It includes stopped members, and the members of a restore in progress."""
-    members = (*desired.members, *(desired.restore.members if desired.restore else ()))
-    return max((desired.names.ordinal(member) or 0 for member in members), default=-1) + 1
+    members = (*applied.members, *(applied.restore.members if applied.restore else ()))
+    return max((applied.names.ordinal(member) or 0 for member in members), default=-1) + 1
 
 
-def _unexpected_data(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
-    if message := describe_refused_start(observed, desired):
+def _unexpected_data(observed: Observation, applied: AppliedCluster) -> Iterator[PreflightProblem]:
+    if message := describe_refused_start(observed, applied):
         yield PreflightProblem(reason=Reason.UNEXPECTED_DATA, message=message, scope=Scope.EVERYTHING)
 
 
-def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
+def _unreadable_records(observed: Observation, applied: AppliedCluster) -> Iterator[PreflightProblem]:
     carriers = [manifest for manifest in record_objects(observed) if manifest is not None]
     claims = [claim for claim in observed.objects.claims.values() if not claim.is_terminating]
     is_initialized = find_cluster_record(observed) is not None
     is_running = (
-        is_initialized and desired.bootstrapped and desired.replicas > 0 and observed.objects.replicas(observed.names)
+        is_initialized and applied.bootstrapped and applied.replicas > 0 and observed.objects.replicas(observed.names)
     )
     # If the members are stopped, the unreadable record may be what says whether they may start, and on which data.
     scope = Scope.DATA_OPERATIONS if is_running else Scope.EVERYTHING
@@ -100,7 +100,7 @@ def _unreadable_records(observed: Observation, desired: DesiredCluster) -> Itera
             yield _unreadable_blocker(claim, f"annotation {key}", scope)
     if not is_initialized:
         yield from _incomplete_volume_records(claims)
-    if not (is_initialized or desired.bootstrapped or desired.in_memory):
+    if not (is_initialized or applied.bootstrapped or applied.in_memory):
         yield from _missing_volume_records(claims)
 
 
@@ -193,15 +193,15 @@ def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> 
     return PreflightProblem(reason=Reason.COPIED_DATA, message=message, scope=scope)
 
 
-def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
+def _copied_cas(observed: Observation, applied: AppliedCluster) -> Iterator[PreflightProblem]:
     """Report CA Secrets that contain the CA of another cluster.
 
     If the members already trust a CA, nothing is reported, because `operations.tls` keeps the trusted CA.
     """
-    for side in tls_sides(desired):
-        name = ca_secret_name(desired, side)
+    for side in tls_sides(applied):
+        name = ca_secret_name(applied, side)
         ca = parse_stored_ca(side, observed.objects.secret_data(name))
-        if ca and contains_foreign_ca(observed.names, ca) and not trusted_bundle(observed, desired, side):
+        if ca and contains_foreign_ca(observed.names, ca) and not trusted_bundle(observed, applied, side):
             message = (
                 f"Secret {name} contains a CA that the operator created for another EtcdCluster or purpose. A shared "
                 "CA grants access to every cluster that trusts it. Delete the Secret, and the operator creates a "
@@ -210,26 +210,26 @@ def _copied_cas(observed: Observation, desired: DesiredCluster) -> Iterator[Pref
             yield PreflightProblem(reason=Reason.COPIED_DATA, message=message, scope=Scope.EVERYTHING)
 
 
-def _conflicts(observed: Observation, desired: DesiredCluster) -> Iterator[PreflightProblem]:
+def _conflicts(observed: Observation, applied: AppliedCluster) -> Iterator[PreflightProblem]:
     for manifest in observed.objects.foreign:
-        scope = _conflict_scope(observed, desired, manifest)
+        scope = _conflict_scope(observed, applied, manifest)
         if scope is None:
             continue
         if is_copy(manifest, observed.names):
             yield _copied_data_blocker(manifest, observed.names, scope)
         else:
             yield PreflightProblem(
-                reason=Reason.NAME_CONFLICT, message=_conflict_message(desired, manifest, scope), scope=scope
+                reason=Reason.NAME_CONFLICT, message=_conflict_message(applied, manifest, scope), scope=scope
             )
 
 
-def _conflict_scope(observed: Observation, desired: DesiredCluster, manifest: KubeObject) -> Scope | None:
+def _conflict_scope(observed: Observation, applied: AppliedCluster, manifest: KubeObject) -> Scope | None:
     """What a foreign object stops, or `None` if the cluster does not need its name."""
     ordinal = member_ordinal(manifest, observed.names)
-    size = _current_size(desired)
+    size = _current_size(applied)
     if ordinal is not None and ordinal >= max(size, observed.cluster.spec.members):
         return None
-    if ordinal is None or not desired.bootstrapped:
+    if ordinal is None or not applied.bootstrapped:
         return Scope.EVERYTHING
     if ordinal >= size or (manifest.kind == "Pod" and observed.objects.replicas(observed.names)):
         return Scope.NEW_MEMBERS
@@ -237,16 +237,16 @@ def _conflict_scope(observed: Observation, desired: DesiredCluster, manifest: Ku
     return Scope.EVERYTHING
 
 
-def _conflict_message(desired: DesiredCluster, manifest: KubeObject, scope: Scope) -> str:
+def _conflict_message(applied: AppliedCluster, manifest: KubeObject, scope: Scope) -> str:
     sentences = [f"{_describe(manifest)} exists and does not belong to this EtcdCluster."]
-    if not desired.bootstrapped:
+    if not applied.bootstrapped:
         sentences.append("The operator does not change it. Create the EtcdCluster with another name or namespace.")
     elif scope is Scope.EVERYTHING:
         sentences.append("The operator makes no changes to this cluster, and does not heal it, until the name is free.")
     else:
         sentences.append("The member that needs this name cannot be added until the name is free.")
     if manifest.kind == CLAIM:
-        label = f"{n.CLUSTER_LABEL}={desired.names.name}"
+        label = f"{n.CLUSTER_LABEL}={applied.names.name}"
         sentences.append(f"If you created the claim for this cluster, add the label {label} to it.")
     return " ".join(sentences)
 

@@ -22,7 +22,7 @@ def ready_proxies(state: ClusterState) -> list[Pod]:
 
 def active_proxy_pods(state: ClusterState) -> list[Pod]:
     """Return the proxy pods that are not terminating."""
-    selector = proxy_selector(state.desired.names.name).items()
+    selector = proxy_selector(state.applied.names.name).items()
     return [
         pod
         for pod in state.observed.objects.other_pods.values()
@@ -32,7 +32,7 @@ def active_proxy_pods(state: ClusterState) -> list[Pod]:
 
 def is_proxy_rolled_out(state: ClusterState) -> bool:
     """Whether all proxy pods are ready and use the Deployment's current template."""
-    deployment = state.observed.objects.deployments.get(state.desired.names.proxy)
+    deployment = state.observed.objects.deployments.get(state.applied.names.proxy)
     if deployment is None or deployment.status.get("observedGeneration") != deployment.metadata.get("generation"):
         return False
     counts = ("replicas", "updatedReplicas", "readyReplicas")
@@ -45,27 +45,27 @@ def should_route_through_proxy(state: ClusterState) -> bool:
     Clients bypass the proxies until one is ready, and whenever none is ready despite a quorum. A missing proxy image
     therefore causes no outage. Without a quorum no proxy can be ready, so the selector stays unchanged.
     """
-    desired = state.desired
-    if not desired.proxy.enabled:
+    applied = state.applied
+    if not applied.proxy.enabled:
         return False
     if ready_proxies(state):
         return True
-    live = state.observed.objects.services.get(desired.names.client_service)
-    selects_proxy = live is not None and live.spec.get("selector") == proxy_selector(desired.names.name)
+    live = state.observed.objects.services.get(applied.names.client_service)
+    selects_proxy = live is not None and live.spec.get("selector") == proxy_selector(applied.names.name)
     members_ready = any(member.is_pod_ready for member in state.membership.members)
     return selects_proxy and not (state.membership.quorum is Quorum.HEALTHY and members_ready)
 
 
 def proxy_problem(state: ClusterState) -> str | None:
     """Describe the unready proxies and the effect on clients. Return `None` if all are ready or still starting."""
-    desired = state.desired
-    if not desired.proxy.enabled or state.membership.quorum is not Quorum.HEALTHY or desired.is_closed_to_clients:
+    applied = state.applied
+    if not applied.proxy.enabled or state.membership.quorum is not Quorum.HEALTHY or applied.is_closed_to_clients:
         return None
-    ready, replicas = len(ready_proxies(state)), desired.proxy.replicas
+    ready, replicas = len(ready_proxies(state)), applied.proxy.replicas
     reasons = [
         reason for pod in active_proxy_pods(state) if not pod.is_ready and (reason := _unready_reason(state, pod))
     ]
-    deployment = state.observed.objects.deployments.get(desired.names.proxy)
+    deployment = state.observed.objects.deployments.get(applied.names.proxy)
     if deployment and (failure := deployment.condition("ReplicaFailure")).status == "True":
         reasons.append(f"The Deployment cannot create pods: {failure.message}")
     if not reasons:

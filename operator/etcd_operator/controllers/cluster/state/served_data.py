@@ -7,7 +7,7 @@ their bindings refuse the cluster. `core.apiserver.served_data` explains the rec
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
@@ -23,13 +23,13 @@ _OUTDATED_RECORD_HINT = (
 )
 
 
-def describe_refused_start(observed: Observation, desired: DesiredCluster) -> str | None:
+def describe_refused_start(observed: Observation, applied: AppliedCluster) -> str | None:
     """Return why the cluster must not start empty or on its retained volumes, or `None` if it may."""
     if not observed.api_server_uses.items and not observed.api_server_uses.unreadable_namespaces:
         return None
     if find_bootstrap_proof(observed).conflicts:
         return None  # Conflicting records stop the cluster, and do not show which data it would start with.
-    if desired.bootstrapped and observed.stateful_set is not None and not is_leftover(observed, observed.stateful_set):
+    if applied.bootstrapped and observed.stateful_set is not None and not is_leftover(observed, observed.stateful_set):
         return None  # The members run already, or they start with a backup that was checked.
     if unreadable := observed.api_server_uses.unreadable_namespaces:
         return (
@@ -37,14 +37,14 @@ def describe_refused_start(observed: Observation, desired: DesiredCluster) -> st
             f"with this name. The ConfigMaps in namespace {list_names(unreadable)} are too large or forbidden. Delete "
             f"the large ones, or grant the permission to list them. {describe_consent(observed.cluster)}"
         )
-    if desired.bootstrapped:
-        ancestors = lineage(desired.cluster_id, desired.restore_history)
+    if applied.bootstrapped:
+        ancestors = lineage(applied.cluster_id, applied.restore_history)
         return _describe_refusal(
             observed,
-            f"The cluster does not start on its retained volumes, which have etcd cluster {desired.cluster_id} and "
+            f"The cluster does not start on its retained volumes, which have etcd cluster {applied.cluster_id} and "
             "take precedence over a backup.",
             # Volumes with a former ID are an old copy. Unlike a restore, they would take the revision back.
-            lambda served: served.is_ancestor_of(ancestors) and desired.cluster_id not in served.former_cluster_ids,
+            lambda served: served.is_ancestor_of(ancestors) and applied.cluster_id not in served.former_cluster_ids,
         )
     if observed.cluster.spec.bootstrap.from_ is not None:
         return None  # `describe_refused_backup` decides when the backup has been read.

@@ -6,7 +6,7 @@ A side is `peer` (traffic between members) or `client`. Each side has its own CA
 from datetime import datetime
 
 from etcd_operator.api.cluster.tls import CAReservation, IssuerReference
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.secrets import Side, ca_common_name, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA, has_expired, parse_stored_ca
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -15,16 +15,16 @@ from etcd_operator.core.pki.cache import cache_by_size
 from etcd_operator.core.pki.inspection import PKIError, inspect, key_matches, signed_by, split_bundle
 
 
-def expired_ca(observed: Observation, desired: DesiredCluster, side: Side) -> StoredCA | None:
+def expired_ca(observed: Observation, applied: AppliedCluster, side: Side) -> StoredCA | None:
     """Return the side's CA if it has expired by both the operator's and the API server's clock, otherwise `None`.
 
     One clock can be wrong, and replacing a CA too early breaks the quorum. If someone has overwritten the CA Secret
     with an expired CA, the result is `None`, because the members still trust their valid CA.
     """
-    ca = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(desired, side)))
+    ca = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(applied, side)))
     if ca is None or not has_expired(ca.signer.cert_pem, earliest_time(observed)):
         return None
-    trusted, next_cert = trusted_bundle(observed, desired, side), ca.next.cert_pem if ca.next else b""
+    trusted, next_cert = trusted_bundle(observed, applied, side), ca.next.cert_pem if ca.next else b""
     return ca if is_in_bundle(next_cert, trusted) else None
 
 
@@ -75,21 +75,21 @@ def bundle_certificates(certificates: bytes) -> tuple[bytes, ...]:
         return ()
 
 
-def signing_ca(observed: Observation, desired: DesiredCluster, side: Side) -> StoredCA | None:
+def signing_ca(observed: Observation, applied: AppliedCluster, side: Side) -> StoredCA | None:
     """Return the CA that signs this side's certificates, or `None` if it is invalid, expired or not trusted."""
-    ca = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(desired, side)))
-    if ca is None or expired_ca(observed, desired, side):
+    ca = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(applied, side)))
+    if ca is None or expired_ca(observed, applied, side):
         return None
-    trusted = trusted_bundle(observed, desired, side)
+    trusted = trusted_bundle(observed, applied, side)
     # After `replace_without_rotation`, the bundle still has only the dropped CA until the members get new certificates.
     return ca if is_in_bundle(ca.signer.cert_pem, trusted) or is_in_bundle(ca.dropped, trusted) else None
 
 
-def trusted_bundle(observed: Observation, desired: DesiredCluster, side: Side) -> bytes:
+def trusted_bundle(observed: Observation, applied: AppliedCluster, side: Side) -> bytes:
     """Return the unexpired CAs in the Secret that the members mount for this side, or b"" if there are none."""
-    if not desired.bootstrapped:
+    if not applied.bootstrapped:
         return b""
-    names = desired.names
+    names = applied.names
     data = observed.objects.secret_data(names.peer_certificate if side == "peer" else names.server_certificate)
     trusted = data.get("ca.crt", b"")
     if not trusted or key_pair_problem(data.get("tls.crt", b""), data.get("tls.key", b""), trusted):

@@ -7,14 +7,14 @@ from etcd_operator.controllers.cluster.state.access_control import (
     pending_auth_changes,
     requested_users,
 )
+from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.access import stored_identities
 from etcd_operator.core.etcd.auth import Action
 
 
 def access_control_status(state: ClusterState) -> AccessControlStatus | None:
     """Return the status, or `None` if the operator does not manage etcd's users."""
-    if not state.desired.wants_access_control and state.desired.access is None:
+    if not state.applied.wants_access_control and state.applied.access is None:
         return None
     store = state.observed.auth
     requested = {user.name: _user_status(state, user) for user in requested_users(state)}
@@ -27,10 +27,10 @@ def access_control_status(state: ClusterState) -> AccessControlStatus | None:
 
 
 def _phase(state: ClusterState) -> AccessControlPhase:
-    desired, store, record = state.desired, state.observed.auth, state.desired.access
-    if not desired.wants_access_control:
+    applied, store, record = state.applied, state.observed.auth, state.applied.access
+    if not applied.wants_access_control:
         return "Disabling"
-    if record is None or desired.is_closed_to_clients:
+    if record is None or applied.is_closed_to_clients:
         return "Pending"
     if store is None:
         return "Unknown"

@@ -55,7 +55,7 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
         return _unavailable(Reason.INVALID_SPEC, "The cluster is not created until the spec is corrected.")
     if (outage := reports.first(ReportKind.OUTAGE)) and members.quorum is not Quorum.HEALTHY:
         return _unavailable(outage.reason, outage.message)
-    if not state.desired.bootstrapped:
+    if not state.applied.bootstrapped:
         return _unavailable(Reason.BOOTSTRAPPING, responding, "Clients get access when all members have joined.")
     if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
         return _closed_to_clients(state)
@@ -83,7 +83,7 @@ def _unavailable(reason: str, *messages: str | None) -> ConditionState:
 
 
 def _closed_to_clients(state: ClusterState) -> ConditionState:
-    restored = state.desired.restored
+    restored = state.applied.restored
     if not has_had_clients(state):
         reason = Reason.STARTING
     elif restored is not None and restored.phase == "Starting":
@@ -119,7 +119,7 @@ def _with_quorum(state: ClusterState, reports: Reports) -> ConditionState:
 
 
 def _without_quorum(state: ClusterState) -> ConditionState:
-    members, recovery = state.membership, state.desired.recovery
+    members, recovery = state.membership, state.applied.recovery
     if loss := describe_memory_data_loss(state):
         is_all_data_lost = len(members_without_data(state)) == len(members.voters)
         return _unavailable(Reason.DATA_LOST if is_all_data_lost else Reason.QUORUM_LOST, loss)
@@ -176,7 +176,7 @@ def is_starting(state: ClusterState) -> bool:
 
 
 def _describe_missing_access(state: ClusterState) -> str | None:
-    names = state.desired.names
+    names = state.applied.names
     missing = []
     if names.client_service not in state.observed.objects.services:
         missing.append(f"Service {names.client_service}")

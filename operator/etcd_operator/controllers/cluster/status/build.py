@@ -75,7 +75,7 @@ _POD_START_REASONS = {
 
 def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> EtcdClusterStatus:
     """Build the complete status. Unchanged conditions keep their transition times."""
-    observed, desired, members = state.observed, state.desired, state.membership
+    observed, applied, members = state.observed, state.applied, state.membership
     reports = Reports(state)
     available, progressing, degraded = _evaluate_conditions(state, reports, outcome)
     phase, ready = summarize_cluster(state, reports, available, progressing, degraded)
@@ -93,16 +93,16 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         ready = replace(ready, message=sentences(ready.message, deletion.message))
     leader = members.leader
     voters = members.voter_count
-    external = external_member_urls(observed, desired.client_scheme, [member.name for member in members.members])
+    external = external_member_urls(observed, applied.client_scheme, [member.name for member in members.members])
     restore = build_restore_progress(state)
     is_quorum_lost = available.reason == Reason.QUORUM_LOST
     new_status = EtcdClusterStatus(
         observed_generation=observed.cluster.metadata.generation,
         ready_members=len(members.healthy),
-        selector=f"{CLUSTER_LABEL}={desired.names.name}",
+        selector=f"{CLUSTER_LABEL}={applied.names.name}",
         phase=phase,
         message=ready.message,
-        cluster_id=desired.cluster_id or None,
+        cluster_id=applied.cluster_id or None,
         fences=migration_fences(state) or None,
         version=_version(state),
         leader=leader.name if leader else None,
@@ -176,7 +176,7 @@ def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outc
     if outcome.error is not None:
         return restore.model_copy(update={"message": outcome.error.message, "error": outcome.error.message})
     # The members' pods create the volumes of a new cluster, and they must start again after a cutover.
-    needs_members = not state.desired.bootstrapped or restore.cluster_id is not None
+    needs_members = not state.applied.bootstrapped or restore.cluster_id is not None
     problem = first_member_problem(state) if needs_members else None
     if problem is None or problem.reason not in _POD_START_REASONS:
         return restore
@@ -208,8 +208,8 @@ def _member_status(state: ClusterState, member: MemberState, reports: Reports, e
     reason, message = member.unhealthy_reason, member.unhealthy_message
     for note in reports.about(member, ReportKind.MEMBER_STATE):
         reason, message = note.reason, note.message
-    if state.desired.is_shut_down and member.pod is None:
-        member_id = state.desired.member_record(member.name).member_id
+    if state.applied.is_shut_down and member.pod is None:
+        member_id = state.applied.member_record(member.name).member_id
         return MemberStatus(name=member.name, id=member_id or None, external=external, reason=reason)
     report = member.report
     leader = state.membership.leader
@@ -241,31 +241,31 @@ def _version(state: ClusterState) -> str | None:
 
 
 def _endpoints(state: ClusterState) -> Endpoints | None:
-    desired = state.desired
-    if not desired.bootstrapped:
+    applied = state.applied
+    if not applied.bootstrapped:
         return None
     return Endpoints(
-        client=client_endpoints(desired),
-        members=tuple(desired.client_url(member) for member in desired.members),
-        external=external_urls(state.observed, desired.client_scheme) or None,
+        client=client_endpoints(applied),
+        members=tuple(applied.client_url(member) for member in applied.members),
+        external=external_urls(state.observed, applied.client_scheme) or None,
     )
 
 
 def _bootstrap(state: ClusterState) -> Bootstrap | None:
-    desired = state.desired
-    if not desired.bootstrapped:
+    applied = state.applied
+    if not applied.bootstrapped:
         return None
-    if desired.is_switching and not claims_have_new_cluster_id(state):
+    if applied.is_switching and not claims_have_new_cluster_id(state):
         # The claims must record the new cluster ID before the status does, because they outlive the EtcdCluster.
         return state.observed.cluster.status.bootstrap
-    at = datetime.fromisoformat(desired.recorded_at) if desired.recorded_at else None
-    return Bootstrap(cluster_id=desired.cluster_id, id=desired.bootstrap_id, recorded_at=at)
+    at = datetime.fromisoformat(applied.recorded_at) if applied.recorded_at else None
+    return Bootstrap(cluster_id=applied.cluster_id, id=applied.bootstrap_id, recorded_at=at)
 
 
 def _certificates(state: ClusterState) -> tuple[CertificateStatus, ...]:
     """Describe the certificate in each of the cluster's Secrets. Missing and unreadable certificates are omitted."""
-    names = state.desired.names
-    tls = state.desired.spec.tls
+    names = state.applied.names
+    tls = state.applied.spec.tls
     secrets = [names.peer_ca, names.client_ca, names.peer_certificate, names.server_certificate, names.client_access]
     secrets += sorted(name for name in state.observed.objects.secrets if names.client_of_secret(name))
     secrets += sorted(name for name in state.observed.objects.secrets if name.startswith(names.binding_secret_prefix))

@@ -41,7 +41,7 @@ def degraded_condition(state: ClusterState, reports: Reports, outcome: Outcome) 
         )
     elif outage := reports.first(ReportKind.OUTAGE):
         other = _during_outage(state, reports, outcome.rejection) or _not_degraded(outage.reason, outage.message)
-    elif state.desired.bootstrapped:
+    elif state.applied.bootstrapped:
         other = _after_bootstrap(state, reports, outcome.rejection)
     else:
         other = _before_bootstrap(state, outcome.rejection)
@@ -62,7 +62,7 @@ def _not_degraded(reason: str, message: str) -> ConditionState:
 def _before_bootstrap(state: ClusterState, rejection: Problem | None) -> ConditionState:
     if problem := rejection or first_member_problem(state):
         return _degraded(problem.reason, problem.message)
-    if state.desired.awaits_backup:
+    if state.applied.awaits_backup:
         if refusal := restore_refusal_message(state):
             return _degraded(Reason.RESTORE_REJECTED, refusal)
         if unexpected := describe_unexpected_data(state):
@@ -81,7 +81,7 @@ def _during_outage(state: ClusterState, reports: Reports, rejection: Problem | N
         return _degraded(Reason.VOLUME_DELETED, at_risk)
     if problem := reports.first(ReportKind.OUTAGE_PROBLEM) or rejection:
         return _degraded(problem.reason, problem.message)
-    if not state.desired.is_shut_down and (problem := first_member_problem(state)):
+    if not state.applied.is_shut_down and (problem := first_member_problem(state)):
         return _degraded(problem.reason, problem.message)
     if request_problem := describe_request_problem(state):
         return _degraded(Reason.CERTIFICATE_NOT_ISSUED, request_problem)

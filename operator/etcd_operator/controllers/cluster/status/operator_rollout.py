@@ -8,8 +8,8 @@ from datetime import timedelta
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import ClusterPhase, OperatorRollout
 from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
+from etcd_operator.controllers.cluster.state.applied.operator_rollout import find_operator_rollout, is_skipped
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.operator_rollout import find_operator_rollout, is_skipped
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, Turn, is_overdue, rollout_order
 from etcd_operator.controllers.cluster.state.preflight import Scope
@@ -82,7 +82,7 @@ def _is_settled(
 
     A request that waits keeps the cluster from becoming Ready. That must not delay the rollouts of other clusters.
     """
-    if state.desired.is_shut_down:
+    if state.applied.is_shut_down:
         return True
     if (waiting := reports.first(ReportKind.WAITING)) and progressing.reason == waiting.reason:
         return degraded.status != "True"
@@ -95,7 +95,7 @@ def _unfinished_rollout(state: ClusterState, *, is_settled: bool) -> OperatorRol
     stored = cluster.status.operator_rollout
     if state.is_blocked(Scope.EVERYTHING):
         return stored  # The records cannot be trusted.
-    if pending := find_operator_rollout(state.observed, state.desired):
+    if pending := find_operator_rollout(state.observed, state.applied):
         return pending.model_copy(update={"started_at": stored.started_at if stored else None})
     if stored is not None and not is_settled and (stored.started_at or is_skipped(cluster, stored)):
         return stored
@@ -117,7 +117,7 @@ def _check_start(
         return _outdated(Reason.ROLLOUT_DEFERRED, _SUMMARY, cause)
     if _is_approved(state, rollout):
         return None
-    if state.desired.is_rolling_out:
+    if state.applied.is_rolling_out:
         return _outdated(Reason.ROLLOUT_DEFERRED, _SUMMARY, "The requested rolling restart updates the members.")
     if turn.needs_approval:
         return _outdated(Reason.ROLLOUT_AWAITING_APPROVAL, _SUMMARY, "The operator's rollout mode is Manual.", approval)

@@ -24,9 +24,9 @@ from etcd_operator.controllers.cluster.operations.rollout.restart import describ
 from etcd_operator.controllers.cluster.operations.rollout.revert import reverted_rollout
 from etcd_operator.controllers.cluster.operations.tls.requests import describe_request_problem, members_await_issuer
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem
+from etcd_operator.controllers.cluster.state.applied.upgrade import storage_version_wait_message
 from etcd_operator.controllers.cluster.state.clients import client_problems
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.upgrade import storage_version_wait_message
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod_creation
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.status.reports import Reports
@@ -121,9 +121,9 @@ def _check_active_operation(state: ClusterState, reports: Reports, plan: Plan) -
         return None  # The plan is empty, or only checks whether database space was freed externally.
     report = reports.first(ReportKind.IN_PROGRESS)
     if report is None:
-        reason = Reason.RECONCILING if state.desired.bootstrapped else Reason.BOOTSTRAPPING
+        reason = Reason.RECONCILING if state.applied.bootstrapped else Reason.BOOTSTRAPPING
         return _progressing(reason, _describe_plan(plan))
-    if report.reason == Reason.CHANGING_MEMBERS and state.desired.in_memory and state.is_active(OperationName.RESTART):
+    if report.reason == Reason.CHANGING_MEMBERS and state.applied.in_memory and state.is_active(OperationName.RESTART):
         method = "In-memory members are replaced one by one instead of being restarted."
         return _progressing(report.reason, report.message, describe_restart_cause(state), method)
     return _progressing(report.reason, report.message)
@@ -171,10 +171,10 @@ def _describe_pending_restart(state: ClusterState) -> str:
         return state.version_problem.message
     if problem := state.version_mismatch or sentences(*state.problems) or describe_downgrade_preparation(state):
         return problem
-    wait_message = storage_version_wait_message(state.observed, state.desired, state.observed.cluster.spec)
+    wait_message = storage_version_wait_message(state.observed, state.applied, state.observed.cluster.spec)
     if wait_message and not state.is_active(OperationName.RESTART):
         return wait_message
-    if state.desired.reverted:
+    if state.applied.reverted:
         return "The rollout is stopped, because a new pod was not created."
     return "A rolling restart applies the change."
 

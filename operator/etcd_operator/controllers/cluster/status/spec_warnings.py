@@ -12,9 +12,9 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.resources.secrets import Side, rotate_annotation
 from etcd_operator.controllers.cluster.state.access_control import is_shared_root_trusted
+from etcd_operator.controllers.cluster.state.applied.rendering import customized_paths
+from etcd_operator.controllers.cluster.state.applied.upgrade import newest_assigned_spec
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.rendering import customized_paths
-from etcd_operator.controllers.cluster.state.desired.upgrade import newest_assigned_spec
 from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
 from etcd_operator.core.kube.conditions import ConditionState
@@ -140,7 +140,7 @@ def _unused_downgrade_consent(state: ClusterState) -> Iterator[str]:
         return
     if allowed != minor(spec.version):
         yield f"spec.allowDowngradeTo has no effect while spec.version is not a {allowed} release. Remove it."
-    elif allowed == minor(newest_assigned_spec(state.desired).version):
+    elif allowed == minor(newest_assigned_spec(state.applied).version):
         yield (
             f"spec.allowDowngradeTo has no effect, because all members run etcd {allowed}. Remove it. Backups from "
             "before a downgrade cannot be restored into this version, so take a new backup."
@@ -184,10 +184,10 @@ def _ignored_storage_class(state: ClusterState) -> Iterator[str]:
 
 def _dropped_pod_fields(state: ClusterState) -> Iterator[str]:
     """Report pod fields that the API server accepted and then dropped, as it does if their feature gate is off."""
-    live, desired = state.observed.stateful_set, state.desired
-    if live is None or live.template.annotations.get(TEMPLATE_HASH) != desired.template_hash:
+    live, applied = state.observed.stateful_set, state.applied
+    if live is None or live.template.annotations.get(TEMPLATE_HASH) != applied.template_hash:
         return
-    for field, value in desired.spec.pod_template.spec.items():
+    for field, value in applied.spec.pod_template.spec.items():
         # The API server omits most zero values. False is the only useful value of hostUsers.
         is_requested = value is False if field == "hostUsers" else bool(value)
         if is_requested and field not in live.template.spec:
@@ -205,12 +205,12 @@ def _stateful_set_edits(state: ClusterState) -> Iterator[str]:
     restarted_at = live.template.annotations.get(KUBECTL_RESTARTED_AT)
     pods = state.observed.objects.pods.values()
     is_pending = restarted_at and any(pod.annotations.get(KUBECTL_RESTARTED_AT) != restarted_at for pod in pods)
-    if is_pending and not state.desired.is_rolling_out:
+    if is_pending and not state.applied.is_rolling_out:
         yield (
             f"'kubectl rollout restart' has no effect on StatefulSet {live.name}, because the operator restarts the "
             f"members. Set the annotation {RESTART} of the EtcdCluster to a new value."
         )
     etcd: Manifest = next((item for item in live.template.spec.get("containers", ()) if item["name"] == "etcd"), {})
     for variable in etcd.get("env", ()):
-        if advice := environment_advice(state.desired.spec.version, variable["name"]):
+        if advice := environment_advice(state.applied.spec.version, variable["name"]):
             yield f"etcd ignores the variable {variable['name']} in StatefulSet {live.name}. {advice}"

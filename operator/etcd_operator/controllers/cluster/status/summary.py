@@ -49,9 +49,9 @@ def summarize_cluster(
         phase, cause = _summarize_available(state, reports, progressing, degraded)
     else:
         phase, cause = _summarize_outage(available, progressing, degraded)
-    if phase == "QuorumLost" and state.desired.is_recovering and _is_blocked(progressing):
+    if phase == "QuorumLost" and state.applied.is_recovering and _is_blocked(progressing):
         cause = replace(cause, message=sentences("The quorum recovery is blocked.", progressing.message))
-    elif phase == "QuorumLost" and state.desired.is_rolling_out and len(state.desired.members) == 1:
+    elif phase == "QuorumLost" and state.applied.is_rolling_out and len(state.applied.members) == 1:
         note = "A cluster with one member is unavailable during a restart. If it does not return, revert the change."
         cause = replace(cause, message=sentences(cause.message, note))
     if available.status == "Unknown":
@@ -121,6 +121,6 @@ def _describe_unready_endpoints(state: ClusterState) -> str | None:
     """Describe the pods that the client Service waits for. etcd responds before the kubelet marks its pod ready."""
     if unready := [member.name for member in state.membership.members if not member.is_pod_ready]:
         return f"Waiting for these pods to become ready: {', '.join(unready)}."
-    if state.desired.proxy.enabled and not is_proxy_rolled_out(state):
-        return f"Waiting for the pods of Deployment {state.desired.names.proxy} to be updated and ready."
+    if state.applied.proxy.enabled and not is_proxy_rolled_out(state):
+        return f"Waiting for the pods of Deployment {state.applied.names.proxy} to be updated and ready."
     return None

@@ -25,7 +25,7 @@ def with_invalid_resources() -> Observation:
 
 
 def with_rejected_template(observed: Observation) -> Observation:
-    return replace(observed, template_rejections={make_state(observed).desired.target_hash: REJECTION_MESSAGE})
+    return replace(observed, template_rejections={make_state(observed).applied.target_hash: REJECTION_MESSAGE})
 
 
 def error(kind: type[KubeError], message: str = REJECTION_MESSAGE) -> KubeError:
@@ -64,7 +64,7 @@ async def test_template_change_is_dry_run_once() -> None:
 
 async def test_running_revision_is_not_dry_run() -> None:
     observed = with_invalid_resources()
-    revision = make_state(observed).desired.target_hash
+    revision = make_state(observed).applied.target_hash
     observed = edited(
         observed, "pods", "a-1", lambda pod: pod["metadata"]["annotations"].update({n.TEMPLATE_HASH: revision})
     )
@@ -77,7 +77,7 @@ async def test_rejected_dry_run_is_retried_after_delay() -> None:
     api = Api(error(Invalid))
     check, observed = TemplateCheck(), with_invalid_resources()
     for now in (1.0, 2.0):
-        assert await find(check, api, observed, now) == {make_state(observed).desired.target_hash: REJECTION_MESSAGE}
+        assert await find(check, api, observed, now) == {make_state(observed).applied.target_hash: REJECTION_MESSAGE}
     assert len(api.asked) == 1
     api.answer = None
     assert await find(check, api, observed, now=100.0) == {}
@@ -117,7 +117,7 @@ def test_config_file_is_reverted_after_template_rejection() -> None:
     observed = apply_plans(
         with_rejected_template(with_object(with_invalid_resources(), "config_maps", live(step.manifest)))
     )
-    assert make_state(observed).desired.hash_of("a-1") == make_state(observed).desired.template_hash
+    assert make_state(observed).applied.hash_of("a-1") == make_state(observed).applied.template_hash
     step = only_step(observed)
     assert isinstance(step, Delete), "it may have read the changed file"
     observed = edited(observed, "pods", "a-1", lambda pod: pod["metadata"].update(uid="new"))

@@ -26,7 +26,7 @@ from support.builders import (
     annotated,
     claim,
     edited,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -102,7 +102,7 @@ def test_corruption_blocks_volume_deletion_after_scale_down() -> None:
 
 def test_volume_retained_by_quorum_recovery_is_not_deleted() -> None:
     observed = observation(members=1, storage={"deletionPolicy": "Delete"})
-    of_three = replace(make_desired(), cluster_id=make_state(observed).desired.cluster_id)
+    of_three = replace(make_applied(), cluster_id=make_state(observed).applied.cluster_id)
     retained = claim(of_three, "a-1", **{n.MEMBER_STATE: "removed"})
     assert not deleted_claim_names(steps(with_object(observed, "claims", retained)))
 

@@ -7,9 +7,9 @@ import pytest
 
 from etcd_operator.controllers.cluster.operations.common.steps import CancelDowngrade, EnableDowngrade
 from etcd_operator.controllers.cluster.operations.rollout.restart import describe_restart_cause
-from etcd_operator.controllers.cluster.state.desired.downgrade import downgrade_problem, has_downgraded_member
+from etcd_operator.controllers.cluster.state.applied.downgrade import downgrade_problem, has_downgraded_member
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import make_desired, make_state, no_response, observation, with_answer, with_pod, with_spec
+from support.builders import make_applied, make_state, no_response, observation, with_answer, with_pod, with_spec
 from support.plans import only_step, plan_for
 from support.status import status_for
 from unit.controllers.cluster.operations.test_rollout import apply_next_plan, sync_objects
@@ -50,7 +50,7 @@ def describe(observed: Observation, condition_type: str = "Progressing") -> str:
     ],
 )
 def test_unsupported_downgrade_is_rejected(fields: dict[str, Any], advice: str) -> None:
-    assert advice in (downgrade_problem("3.7.3", make_desired(**fields).spec) or "")
+    assert advice in (downgrade_problem("3.7.3", make_applied(**fields).spec) or "")
 
 
 def test_downgrade_is_enabled_once() -> None:
@@ -97,9 +97,9 @@ def test_member_with_newer_storage_keeps_its_version() -> None:
 
 def test_assigned_member_returns_if_etcd_has_raised_its_version() -> None:
     assigned = apply_next_plan(reporting(requested()))
-    assert has_downgraded_member(make_state(assigned).desired)
+    assert has_downgraded_member(make_state(assigned).applied)
     raised = apply_next_plan(sync_objects(reporting(assigned, storage="3.7.0", target=None)))
-    assert not has_downgraded_member(make_state(raised).desired)
+    assert not has_downgraded_member(make_state(raised).applied)
 
 
 def test_downgrade_that_the_spec_does_not_request_is_disabled() -> None:

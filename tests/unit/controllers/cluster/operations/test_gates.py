@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import answer, down, make_desired, make_state, observation, with_answer, with_pod, with_spec
+from support.builders import answer, down, make_applied, make_state, observation, with_answer, with_pod, with_spec
 
 
 def cause(observed: Observation, action: Action) -> OperationName | Need | None:
@@ -19,9 +19,9 @@ def cause(observed: Observation, action: Action) -> OperationName | Need | None:
 
 def lagging() -> Observation:
     observed = with_answer(
-        observation(), "a-0", answer(make_desired(), "a-0", raft_index=5000, raft_applied_index=5000)
+        observation(), "a-0", answer(make_applied(), "a-0", raft_index=5000, raft_applied_index=5000)
     )
-    return with_answer(observed, "a-1", answer(make_desired(), "a-1", raft_index=5000, raft_applied_index=5000))
+    return with_answer(observed, "a-1", answer(make_applied(), "a-1", raft_index=5000, raft_applied_index=5000))
 
 
 def unready() -> Observation:
@@ -76,7 +76,7 @@ def test_action_waits_for_an_unready_pod(action: Action) -> None:
 
 
 def test_ca_rotation_does_not_begin_during_a_corruption_alarm() -> None:
-    alarmed = with_answer(observation(), "a-0", answer(make_desired(), "a-0", errors=("alarm:CORRUPT",)))
+    alarmed = with_answer(observation(), "a-0", answer(make_applied(), "a-0", errors=("alarm:CORRUPT",)))
     assert cause(alarmed, Action.ROTATE_CA) is Need.NO_CORRUPTION
 
 
@@ -99,5 +99,5 @@ def test_old_data_is_deleted_while_a_member_lags() -> None:
 def test_staging_blocks_only_what_cannot_help_it(action: Action, expected: OperationName | None) -> None:
     state = make_state(observation())
     restore = PendingRestore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
-    blocker = find_blocker(replace(state, desired=replace(state.desired, restore=restore)), action)
+    blocker = find_blocker(replace(state, applied=replace(state.applied, restore=restore)), action)
     assert (blocker.cause if blocker else None) is expected

@@ -31,8 +31,8 @@ from support.builders import (
     edited,
     leaderless,
     leaf_secret,
+    make_applied,
     make_ca_secret,
-    make_desired,
     member_list,
     no_response,
     observation,
@@ -49,7 +49,7 @@ from support.builders import (
 from support.plans import plan_for
 from support.records import record_fields
 
-BOOTSTRAPPING_CLUSTER = make_desired(cluster_id=None)
+BOOTSTRAPPING_CLUSTER = make_applied(cluster_id=None)
 
 
 def applied_objects(plan: Plan) -> list[str]:
@@ -180,7 +180,7 @@ def test_bootstrap_waits_for_confirmed_member_list() -> None:
 
 
 def test_bootstrap_is_not_recorded_with_extra_members() -> None:
-    observed = with_responses(observation(recorded=False), listed=member_list(make_desired(members=5, cluster_id=None)))
+    observed = with_responses(observation(recorded=False), listed=member_list(make_applied(members=5, cluster_id=None)))
     assert plan_for(observed).rule != "record_bootstrap"
 
 
@@ -327,7 +327,7 @@ def test_claim_is_annotated_with_member_identity() -> None:
 
 
 def test_claim_is_annotated_only_after_member_confirms_cluster_id() -> None:
-    for unsure in (None, no_response(), answer(make_desired(bootstrap_id=ErrorKind.OTHER), "a-1")):
+    for unsure in (None, no_response(), answer(make_applied(bootstrap_id=ErrorKind.OTHER), "a-1")):
         observed = annotated(observation(), "claims", "data-a-1", cluster_id=None)
         assert plan_for(with_answer(observed, "a-1", unsure)).rule != "record_volumes"
 
@@ -407,7 +407,7 @@ def test_secret_labels_are_restored_without_changing_data() -> None:
 
 
 def test_member_is_excluded_from_service_while_foreign() -> None:
-    observed = with_answer(observation(), "a-1", answer(make_desired(bootstrap_id="other"), "a-1"))
+    observed = with_answer(observation(), "a-1", answer(make_applied(bootstrap_id="other"), "a-1"))
     plan = plan_for(observed)
     assert plan.rule == "isolate_foreign_members"
     assert [dict(step.labels) for step in plan.steps if isinstance(step, Annotate)] == [
@@ -425,9 +425,9 @@ def test_member_is_excluded_from_service_while_foreign() -> None:
 
 def test_members_restart_for_new_ca_only_when_leaderless_and_unready() -> None:
     old = {
-        "externaletcd.io/template-hash": make_desired().template_hash,
+        "externaletcd.io/template-hash": make_applied().template_hash,
         "externaletcd.io/peer-ca-digest": "old",
-        "externaletcd.io/bootstrap-guard": make_desired().bootstrap_guard_marker("a-0"),
+        "externaletcd.io/bootstrap-guard": make_applied().bootstrap_guard_marker("a-0"),
     }
     observed = observation()
     for member in ("a-0", "a-1", "a-2"):
@@ -466,18 +466,18 @@ def test_losing_the_whole_status_changes_nothing_else() -> None:
 
 
 def test_client_certificate_waits_for_ca() -> None:
-    desired = make_desired()
+    applied = make_applied()
     observed = without(observation(), "secrets", "a-client-ca", "a-client")
     assert not any(isinstance(step, IssueLeaf) for step in plan_for(observed).steps)
     observed = with_object(
-        with_object(observed, "secrets", make_ca_secret(desired, "client")), "secrets", _server(desired)
+        with_object(observed, "secrets", make_ca_secret(applied, "client")), "secrets", _server(applied)
     )
     assert [type(step).__name__ for step in plan_for(observed).steps] == ["IssueLeaf"]
-    assert plan_for(with_object(observed, "secrets", leaf_secret(desired, client_leaf(desired)))).rule == "steady_state"
+    assert plan_for(with_object(observed, "secrets", leaf_secret(applied, client_leaf(applied)))).rule == "steady_state"
 
 
-def _server(desired: Any) -> Manifest:
-    return leaf_secret(desired, server_leaf(desired))
+def _server(applied: Any) -> Manifest:
+    return leaf_secret(applied, server_leaf(applied))
 
 
 # --- StatefulSet controller backoff -----------------------------------------------------------------------------------

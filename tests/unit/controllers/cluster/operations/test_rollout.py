@@ -23,7 +23,7 @@ from support.builders import (
     answer,
     edited,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -91,7 +91,7 @@ def sync_objects(observed: Observation) -> Observation:
 def led_by(observed: Observation, leader: str) -> Observation:
     number = 0x10 + NAMES.members(7).index(leader)
     for member in list(observed.answers):
-        observed = with_answer(observed, member, answer(make_desired(), member, leader_id=number))
+        observed = with_answer(observed, member, answer(make_applied(), member, leader_id=number))
     return observed
 
 
@@ -125,7 +125,7 @@ def test_leader_restarts_last_after_leadership_transfer() -> None:
 
 def test_template_returns_to_known_good_revision_between_restarts() -> None:
     observed = simulate_restart(with_changed_option(), "a-1")
-    old = make_desired().template_hash
+    old = make_applied().template_hash
     assert template(observed)[n.TEMPLATE_HASH] != old
     step = only_step(observed)
     assert step.manifest["spec"]["template"]["metadata"]["annotations"][n.TEMPLATE_HASH] == old
@@ -199,7 +199,7 @@ def test_earlier_restart_does_not_block_replacement() -> None:
     assert plan_for(observed).rule == "steady_state"
     status = observed.cluster.status.model_copy(update={"restart_started_at": NOW})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
-    assert make_state(observed).desired.member_record("a-1").outdated_pod
+    assert make_state(observed).applied.member_record("a-1").outdated_pod
     hung = with_pod(with_answer(observed, "a-1", no_response()), "a-1", ready=False)
     state = make_state(hung)
     member = next(entry for entry in state.membership.members if entry.name == "a-1")
@@ -253,7 +253,7 @@ def test_member_records_survive_config_map_deletion() -> None:
     observed = with_changed_option()
     member_records = record_fields(observed.objects.config_maps["a-config"].raw)["members"]
     assert set(member_records) == set(NAMES.members(3))
-    assert make_state(without(observed, "config_maps")).desired.members == NAMES.members(3)
+    assert make_state(without(observed, "config_maps")).applied.members == NAMES.members(3)
 
 
 # --- versions ---------------------------------------------------------------------------------------------------------
@@ -273,7 +273,7 @@ def test_member_records_survive_config_map_deletion() -> None:
 def test_unsupported_version_change_is_refused(running: str, wanted: str, words: str) -> None:
     observed = with_spec(observation(version=running), version=wanted)
     for member in NAMES.members(3):
-        observed = with_answer(observed, member, answer(make_desired(version=running), member))
+        observed = with_answer(observed, member, answer(make_applied(version=running), member))
     problem = make_state(observed).version_problem
     refused = problem.message if problem else ""
     assert words in refused
@@ -287,7 +287,7 @@ def test_unsupported_version_change_is_refused(running: str, wanted: str, words:
 @pytest.mark.parametrize(("reported", "is_stopped"), [("3.7.1", True), ("3.7.3", False), ("3.7.3+vendor.1", False)])
 def test_rollout_stops_if_member_reports_another_version(reported: str, is_stopped: bool) -> None:
     observed = simulate_restart(with_spec(observation(), image={"repository": "mirror/etcd:stable"}), "a-1")
-    observed = sync_objects(with_answer(observed, "a-1", answer(make_desired(), "a-1", version=reported)))
+    observed = sync_objects(with_answer(observed, "a-1", answer(make_applied(), "a-1", version=reported)))
     condition = progressing_condition(make_state(observed))
     assert (not plan_for(observed).steps) == is_stopped
     assert (condition.reason == "VersionMismatch") == is_stopped
@@ -297,7 +297,7 @@ def test_rollout_stops_if_member_reports_another_version(reported: str, is_stopp
 def test_version_mismatch_of_new_cluster_can_be_corrected() -> None:
     observed = observation(image={"repository": "mirror/etcd:stable"})
     for member in NAMES.members(3):
-        observed = with_answer(observed, member, answer(make_desired(), member, version="3.7.1"))
+        observed = with_answer(observed, member, answer(make_applied(), member, version="3.7.1"))
     assert progressing_condition(make_state(observed)).reason == "VersionMismatch"
     assert plan_for(with_spec(observed, version="3.7.1")).rule == "restart_next_member"
 

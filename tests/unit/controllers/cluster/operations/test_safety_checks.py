@@ -17,7 +17,7 @@ from support.builders import (
     annotated,
     edited,
     leaderless,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -120,7 +120,7 @@ def test_reverted_change_is_not_applied_to_template() -> None:
     assert only_step(observed).manifest["kind"] == "StatefulSet"
     observed = with_spec(observed, options={})
     template = only_step(observed).manifest["spec"]["template"]
-    assert template["metadata"]["annotations"][n.TEMPLATE_HASH] == make_desired().template_hash
+    assert template["metadata"]["annotations"][n.TEMPLATE_HASH] == make_applied().template_hash
     step = only_step(sync_objects(observed))
     assert step.manifest["kind"] == "ConfigMap", "only the member's configuration file is reverted"
     assert "snapshot-count: 5000" not in step.manifest["data"]["a-1.yaml"]
@@ -182,8 +182,8 @@ def test_adoption_finds_initial_directory_after_member_replacement() -> None:
     observed = replace(observed, answers={})
     observed = annotated(observed, "claims", "data-a-0", data_directory="abc0", member_id="abc0")
     observed = edited(observed, "claims", "data-a-1", lambda claim: claim["metadata"].update(annotations={}))
-    desired = make_state(observed).desired
-    assert {name: desired.member_record(name).directory_id for name in desired.members} == {
+    applied = make_state(observed).applied
+    assert {name: applied.member_record(name).directory_id for name in applied.members} == {
         "a-0": "abc0",
         "a-1": "first",
         "a-2": "first",
@@ -201,6 +201,6 @@ def test_removing_restart_annotation_restarts_no_member() -> None:
     observed = observation()
     for kind, name in (("config_maps", "a-config"), ("stateful_sets", "a")):
         observed = with_record(observed, kind, name, restart="yesterday")
-    assert make_state(observed).desired.target_hash == make_desired().template_hash
+    assert make_state(observed).applied.target_hash == make_applied().template_hash
     assert not any(isinstance(step, Delete) for step in plan(make_state(observed)).steps)
     assert "restart" in record_fields(observed.objects.config_maps["a-config"].raw)

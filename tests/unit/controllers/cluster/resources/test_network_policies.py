@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.backup.resources import build_save_job
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, PEER_PORT, Manifest
 from support.backups import backup_observation
-from support.builders import etcd_cluster, make_desired, make_state
+from support.builders import etcd_cluster, make_applied, make_state
 from support.proxies import proxied
 
 PROMETHEUS = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
@@ -24,9 +24,9 @@ EVERYBODY = "everybody"
 DNS_PORT, STATS_PORT = 53, 9000
 
 
-def allowed(desired: DesiredCluster, name: str, direction: str = "ingress") -> dict[int, list[Any]]:
+def allowed(applied: AppliedCluster, name: str, direction: str = "ingress") -> dict[int, list[Any]]:
     """Return the allowed sources or destinations of a policy by port. Rules for all ports are omitted."""
-    (spec,) = (policy["spec"] for policy in network_policies(desired) if policy["metadata"]["name"] == name)
+    (spec,) = (policy["spec"] for policy in network_policies(applied) if policy["metadata"]["name"] == name)
     assert spec["policyTypes"] == ["Ingress", "Egress"]
     peers_by_port: dict[int, list[Any]] = {}
     for rule in spec[direction]:
@@ -42,8 +42,8 @@ def _name(peer: Manifest) -> Any:
     return peer["podSelector"]["matchLabels"].get("app.kubernetes.io/name", peer)
 
 
-def desired_with(**spec: Any) -> DesiredCluster:
-    return replace(make_desired(proxy={"enabled": True}, **spec), operator_namespace="operators")
+def desired_with(**spec: Any) -> AppliedCluster:
+    return replace(make_applied(proxy={"enabled": True}, **spec), operator_namespace="operators")
 
 
 def test_clients_can_reach_members_and_proxies_by_default() -> None:
@@ -75,12 +75,12 @@ def test_no_policy_selects_the_users_client_pods() -> None:
 
 
 def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
-    desired = desired_with(access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
-    members = allowed(desired, "a-members")
+    applied = desired_with(access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
+    members = allowed(applied, "a-members")
     assert members[CLIENT_PORT] == members[HTTP_PORT] == ["etcd-proxy", OPERATOR, NETWORK, LABELED_CLIENTS]
     assert members[METRICS_PORT] == ["etcd-proxy", OPERATOR, PROMETHEUS]
     assert members[PEER_PORT] == ["etcd", OPERATOR]
-    assert allowed(desired, "a-proxy") == {
+    assert allowed(applied, "a-proxy") == {
         CLIENT_PORT: [NETWORK, LABELED_CLIENTS, OPERATOR],
         HTTP_PORT: [NETWORK, LABELED_CLIENTS],
         STATS_PORT: [OPERATOR, PROMETHEUS],
@@ -88,14 +88,14 @@ def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
 
 
 def test_metrics_namespaces_can_reach_only_metrics_ports() -> None:
-    desired = make_state(replace(proxied(), metrics_namespaces=("monitoring",))).desired
+    applied = make_state(replace(proxied(), metrics_namespaces=("monitoring",))).applied
     for name, expected in (("a-members", METRICS_PORT), ("a-proxy", STATS_PORT)):
-        assert [port for port, sources in allowed(desired, name).items() if PROMETHEUS in sources] == [expected]
+        assert [port for port, sources in allowed(applied, name).items() if PROMETHEUS in sources] == [expected]
 
 
 def test_disabled_policies_are_not_built() -> None:
     assert not network_policies(desired_with(access={"networkPolicy": "Disabled"}))
-    assert "a-proxy" not in [policy["metadata"]["name"] for policy in network_policies(make_desired())]
+    assert "a-proxy" not in [policy["metadata"]["name"] for policy in network_policies(make_applied())]
 
 
 def test_binding_namespaces_are_admitted_automatically() -> None:

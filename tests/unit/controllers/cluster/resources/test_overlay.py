@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.merge import merge
-from support.builders import make_desired
+from support.builders import make_applied
 
 NAMES = st.sampled_from(["containers", "volumes", "env", "volumeMounts", "imagePullSecrets", "name", "mountPath"])
 #: Arbitrary JSON that uses the keys and values with special handling.
@@ -78,7 +78,7 @@ def test_merge_does_not_mutate_inputs() -> None:
 
 def test_the_overlay_reaches_the_pods() -> None:
     overlay = {"spec": {"priorityClassName": "high", "nodeSelector": {"disk": "nvme"}}}
-    pod = stateful_set(make_desired(podTemplate=overlay))["spec"]["template"]["spec"]
+    pod = stateful_set(make_applied(podTemplate=overlay))["spec"]["template"]["spec"]
     assert pod["priorityClassName"] == "high"
     assert pod["nodeSelector"] == {"disk": "nvme"}
 
@@ -89,8 +89,8 @@ def test_custom_affinity_keeps_default_anti_affinity() -> None:
     apart = [{"labelSelector": {"matchLabels": {"team": "a"}}, "topologyKey": "kubernetes.io/hostname"}]
     pods = {"requiredDuringSchedulingIgnoredDuringExecution": apart}
     overlay = {"spec": {"affinity": {"nodeAffinity": node, "podAntiAffinity": pods}}}
-    affinity = stateful_set(make_desired(podTemplate=overlay))["spec"]["template"]["spec"]["affinity"]
-    softly = stateful_set(make_desired())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
+    affinity = stateful_set(make_applied(podTemplate=overlay))["spec"]["template"]["spec"]["affinity"]
+    softly = stateful_set(make_applied())["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
     assert affinity == {"nodeAffinity": node, "podAntiAffinity": {**softly, **pods}}
 
 
@@ -149,7 +149,7 @@ def test_other_fields_are_allowed(overlay: dict[str, Any]) -> None:
 )
 def test_arbitrary_overlay_does_not_raise(spec: dict[str, Any]) -> None:
     overlay_problems({"spec": spec}, "3.7.3")
-    stateful_set(make_desired(podTemplate={"spec": spec}))
+    stateful_set(make_applied(podTemplate={"spec": spec}))
 
 
 @pytest.mark.parametrize(

@@ -11,16 +11,16 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_disruption_budget,
 )
 from etcd_operator.controllers.cluster.resources.services import client_service
-from support.builders import NAMES, make_desired
+from support.builders import NAMES, make_applied
 
 
 def config(**proxy: Any) -> list[str]:
-    desired = make_desired(proxy={"enabled": True, **proxy})
-    return [line.strip() for line in haproxy_config(NAMES, desired.proxy).splitlines()]
+    applied = make_applied(proxy={"enabled": True, **proxy})
+    return [line.strip() for line in haproxy_config(NAMES, applied.proxy).splitlines()]
 
 
 def pod(password: str = "known", **proxy: Any) -> Any:
-    manifest = proxy_deployment(make_desired(proxy={"enabled": True, **proxy}), Login("stats", password))
+    manifest = proxy_deployment(make_applied(proxy={"enabled": True, **proxy}), Login("stats", password))
     assert manifest is not None
     return manifest["spec"]["template"]
 
@@ -80,7 +80,7 @@ def test_config_or_password_change_updates_pod_template() -> None:
 
 def test_service_matches_spec() -> None:
     wanted = {"type": "NodePort", "nodePort": 32379, "annotations": {"x": "y"}}
-    manifest = client_service(make_desired(proxy={"enabled": True, "service": wanted}), through_proxy=True)
+    manifest = client_service(make_applied(proxy={"enabled": True, "service": wanted}), through_proxy=True)
     assert manifest is not None
     assert manifest["spec"]["type"] == "NodePort"
     assert manifest["spec"]["ports"][0]["nodePort"] == 32379
@@ -91,17 +91,17 @@ def test_service_matches_spec() -> None:
 def test_load_balancer_source_ranges_are_applied() -> None:
     networks = ["192.0.2.0/24", "2001:db8::/32"]
     wanted = {"type": "LoadBalancer", "loadBalancerSourceRanges": networks}
-    manifest = client_service(make_desired(proxy={"enabled": True, "service": wanted}), through_proxy=True)
+    manifest = client_service(make_applied(proxy={"enabled": True, "service": wanted}), through_proxy=True)
     assert manifest is not None
     assert manifest["spec"]["loadBalancerSourceRanges"] == networks
 
 
 def test_disabled_proxy_has_no_objects() -> None:
-    desired = make_desired()
+    applied = make_applied()
     assert (
-        proxy_config_map(desired),
-        proxy_deployment(desired, Login("x", "y")),
-        proxy_disruption_budget(desired),
+        proxy_config_map(applied),
+        proxy_deployment(applied, Login("x", "y")),
+        proxy_disruption_budget(applied),
     ) == (
         None,
         None,

@@ -5,7 +5,7 @@ import pytest
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import (
     annotated,
-    make_desired,
+    make_applied,
     make_state,
     observation,
     with_answer,
@@ -27,33 +27,33 @@ def adopted(observed: Observation) -> Observation:
 
 @pytest.mark.parametrize("members", [1, 3, 5])
 def test_adoption_starts_the_recorded_members_whatever_the_spec_says(members: int) -> None:
-    desired = make_state(with_spec(adopted(observation()), members=members)).desired
-    assert desired.members == ("a-0", "a-1", "a-2")
-    assert desired.bootstrap_id == "first"
-    assert desired.cluster_id == make_desired().cluster_id
-    assert desired.replicas == 3
+    applied = make_state(with_spec(adopted(observation()), members=members)).applied
+    assert applied.members == ("a-0", "a-1", "a-2")
+    assert applied.bootstrap_id == "first"
+    assert applied.cluster_id == make_applied().cluster_id
+    assert applied.replicas == 3
 
 
 def test_adoption_starts_the_recorded_version() -> None:
-    desired = make_state(with_spec(adopted(observation()), version="3.6.16")).desired
-    assert desired.spec.version == "3.7.3"
+    applied = make_state(with_spec(adopted(observation()), version="3.6.16")).applied
+    assert applied.spec.version == "3.7.3"
 
 
 @pytest.mark.parametrize(("version", "older"), [("3.7.3", ""), ("3.6.16", "3.5"), ("3.5.35", "")])
 def test_adoption_assumes_log_may_be_from_older_version(version: str, older: str) -> None:
-    assert make_state(adopted(observation(version=version))).desired.log_version == older
-    assert make_state(observation(version=version)).desired.log_version == ""
+    assert make_state(adopted(observation(version=version))).applied.log_version == older
+    assert make_state(observation(version=version)).applied.log_version == ""
 
 
 def test_adoption_uses_each_members_directory_id() -> None:
-    desired = make_state(adopted(annotated(observation(), "claims", "data-a-1", data_directory="later"))).desired
-    assert desired.member_record("a-1").directory_id == "later"
-    assert desired.member_record("a-0").directory_id == "first"
+    applied = make_state(adopted(annotated(observation(), "claims", "data-a-1", data_directory="later"))).applied
+    assert applied.member_record("a-1").directory_id == "later"
+    assert applied.member_record("a-0").directory_id == "first"
 
 
 def test_member_without_volume_is_still_adopted() -> None:
-    desired = make_state(adopted(without(observation(), "claims", "data-a-2"))).desired
-    assert desired.members == ("a-0", "a-1", "a-2")
+    applied = make_state(adopted(without(observation(), "claims", "data-a-2"))).applied
+    assert applied.members == ("a-0", "a-1", "a-2")
 
 
 def test_removed_initial_member_is_not_adopted() -> None:
@@ -61,12 +61,12 @@ def test_removed_initial_member_is_not_adopted() -> None:
     observed = annotated(observation(), "claims", "data-a-2", members="a-2")
     for claim in ("data-a-0", "data-a-1"):
         observed = annotated(observed, "claims", claim, member_state="removed")
-    assert make_state(adopted(observed)).desired.members == ("a-2",)
+    assert make_state(adopted(observed)).applied.members == ("a-2",)
 
 
 def test_directory_id_of_foreign_volume_is_ignored() -> None:
     observed = annotated(observation(), "claims", "data-a-1", cluster_id="beef", data_directory="theirs")
-    assert make_state(observed).desired.member_record("a-1").directory_id == "first"
+    assert make_state(observed).applied.member_record("a-1").directory_id == "first"
 
 
 def test_status_alone_provides_bootstrap_id_size_and_version() -> None:
@@ -77,11 +77,11 @@ def test_status_alone_provides_bootstrap_id_size_and_version() -> None:
         observed = without(observed, kind)
     for member in list(observed.answers):
         observed = with_answer(observed, member, None)
-    desired = make_state(with_spec(observed, members=5)).desired
-    assert desired.bootstrap_id == "first"
-    assert desired.members == ("a-0", "a-1", "a-2")
-    assert desired.spec.version == "3.7.2"
-    assert desired.bootstrapped
+    applied = make_state(with_spec(observed, members=5)).applied
+    assert applied.bootstrap_id == "first"
+    assert applied.members == ("a-0", "a-1", "a-2")
+    assert applied.spec.version == "3.7.2"
+    assert applied.bootstrapped
 
 
 def test_initial_size_is_derived_from_bootstrap_record() -> None:
@@ -91,7 +91,7 @@ def test_initial_size_is_derived_from_bootstrap_record() -> None:
     for member in list(observed.answers):
         observed = with_answer(observed, member, None)
     for members in (1, 5):
-        assert make_state(with_spec(observed, members=members)).desired.members == ("a-0", "a-1", "a-2")
+        assert make_state(with_spec(observed, members=members)).applied.members == ("a-0", "a-1", "a-2")
 
 
 def test_adoption_waits_if_pinned_image_is_for_another_minor_version() -> None:

@@ -8,7 +8,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import diagnose_claim, di
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.kube.warning_events import WarningEvent
-from support.builders import NOW, claim, make_desired, pod, terminated
+from support.builders import NOW, claim, make_applied, pod, terminated
 
 
 def log(error: str, message: str = "discovery failed") -> str:
@@ -125,14 +125,14 @@ def test_warning_events_are_reported_after_delay() -> None:
 
 
 def test_provisioning_failure_is_diagnosed() -> None:
-    problem = diagnose_claim(Claim(claim(make_desired(), "a-1", phase="Pending")), WARNING_EVENTS, NOW)
+    problem = diagnose_claim(Claim(claim(make_applied(), "a-1", phase="Pending")), WARNING_EVENTS, NOW)
     assert problem is not None
     assert (problem.reason, problem.message) == (
         "VolumeUnavailable",
         "PersistentVolumeClaim data-a-1 is not bound: no class.",
     )
-    assert diagnose_claim(Claim(claim(make_desired(), "a-1")), WARNING_EVENTS, NOW) is None
-    assert diagnose_claim(Claim(claim(make_desired(), "a-2", phase="Pending")), WARNING_EVENTS, NOW) is None
+    assert diagnose_claim(Claim(claim(make_applied(), "a-1")), WARNING_EVENTS, NOW) is None
+    assert diagnose_claim(Claim(claim(make_applied(), "a-2", phase="Pending")), WARNING_EVENTS, NOW) is None
 
 
 def test_rejected_pods_are_diagnosed() -> None:

@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.state.external_addresses import (
 )
 from etcd_operator.controllers.cluster.state.observation import MAX_CERTIFICATE_NODES, Node, Observation
 from etcd_operator.core.kube.names import POD_NAME, Manifest
-from support.builders import UID, live, make_desired, make_state, observation, with_object
+from support.builders import UID, live, make_applied, make_state, observation, with_object
 
 MEMBERS = ("a-0", "a-1", "a-2")
 
@@ -108,11 +108,11 @@ def test_member_keeps_its_published_node() -> None:
 
 
 def test_node_port_access_builds_one_service_per_member() -> None:
-    result = member_services(make_desired(access={"memberExposure": "NodePort"}))
+    result = member_services(make_applied(access={"memberExposure": "NodePort"}))
     assert [item["metadata"]["name"] for item in result] == [f"{member}-node-port" for member in MEMBERS]
     assert [item["spec"]["selector"][POD_NAME] for item in result] == list(MEMBERS)
-    assert member_services(make_desired()) == []
-    assert member_services(make_desired(cluster_id=None, access={"memberExposure": "NodePort"})) == []
+    assert member_services(make_applied()) == []
+    assert member_services(make_applied(cluster_id=None, access={"memberExposure": "NodePort"})) == []
 
 
 def test_services_follow_the_members() -> None:

@@ -16,7 +16,7 @@ from support.builders import (
     down,
     edited,
     leaderless,
-    make_desired,
+    make_applied,
     make_state,
     member_list,
     no_response,
@@ -29,7 +29,7 @@ from support.builders import (
     without,
 )
 
-DESIRED = make_desired()
+DESIRED = make_applied()
 
 
 def members(observed: Observation) -> Membership:
@@ -197,7 +197,7 @@ def test_leaderless_members_are_not_a_quorum(ready: bool, quorum: Quorum) -> Non
 
 def test_voters_are_counted_from_etcd_member_list() -> None:
     """A voter counts toward the quorum size even if it has no pod."""
-    five = make_desired(members=5, cluster_id=DESIRED.cluster_id)
+    five = make_applied(members=5, cluster_id=DESIRED.cluster_id)
     observed = observation()
     for name in list(observed.answers):
         observed = with_answer(observed, name, answer(DESIRED, name, listed=member_list(five)))
@@ -228,7 +228,7 @@ def test_leader_comes_from_newest_term() -> None:
 
 
 def test_member_list_of_foreign_member_is_ignored() -> None:
-    other = make_desired(bootstrap_id="other")
+    other = make_applied(bootstrap_id="other")
     theirs = answer(other, "a-1")
     membership = members(with_answer(observation(), "a-1", theirs))
     assert [member.foreign for member in membership.members] == [False, True, False]
@@ -239,7 +239,7 @@ def test_member_list_of_foreign_member_is_ignored() -> None:
 
 
 def test_no_member_is_foreign_before_bootstrap() -> None:
-    observed = with_answer(observation(recorded=False), "a-1", answer(make_desired(bootstrap_id="other"), "a-1"))
+    observed = with_answer(observation(recorded=False), "a-1", answer(make_applied(bootstrap_id="other"), "a-1"))
     assert not member(observed).foreign
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import OperatorRollout
-from etcd_operator.controllers.cluster.state.desired.operator_rollout import must_keep_proxy_templates
+from etcd_operator.controllers.cluster.state.applied.operator_rollout import must_keep_proxy_templates
 from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, Turn
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
@@ -59,7 +59,7 @@ def test_operator_change_is_reported_and_not_applied(
 def test_spec_change_with_the_same_rendering_restarts_nothing() -> None:
     observed = observation(options={"quotaBackendBytes": "1Gi"})
     state = make_state(with_spec(observed, options={"quotaBackendBytes": "1024Mi"}))
-    assert state.desired.target_hash == make_state(observed).desired.template_hash
+    assert state.applied.target_hash == make_state(observed).applied.template_hash
     assert not state.pending
 
 
@@ -88,7 +88,7 @@ def test_proxy_changes_and_repairs_do_not_wait(
 def test_new_labels_for_the_proxy_objects_do_not_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     observed = with_spec(proxied(), objectMetadata={"common": {"labels": {"team": "a"}}})
     upgrades.change_proxy_pod(monkeypatch)
-    assert not must_keep_proxy_templates(observed, make_state(observed).desired)
+    assert not must_keep_proxy_templates(observed, make_state(observed).applied)
 
 
 def test_unrelated_spec_change_does_not_restart_the_proxies(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,8 +23,8 @@ from support.builders import (
     annotated,
     leaf,
     live,
+    make_applied,
     make_ca,
-    make_desired,
     make_state,
     observation,
     uninitialized,
@@ -159,7 +159,7 @@ def reissue_user_ca(*more: x509.ExtensionType, signer: KeyPair = USER_CA) -> Key
     return KeyPair(cert_pem=result.public_bytes(serialization.Encoding.PEM), key_pem=USER_CA.key_pem)
 
 
-LEAF = leaf("peer", peer_leaf(make_desired()))
+LEAF = leaf("peer", peer_leaf(make_applied()))
 NOT_A_CA = KeyPair(cert_pem=LEAF.cert_pem, key_pem=LEAF.key_pem)
 CHAINED = reissue_user_ca(signer=make_ca("peer"))
 LIMITED = reissue_user_ca(

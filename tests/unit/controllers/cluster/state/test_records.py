@@ -13,7 +13,7 @@ from support.builders import (
     BOOTSTRAP_TIME,
     NAMES,
     annotated,
-    make_desired,
+    make_applied,
     observation,
     uninitialized,
     with_record,
@@ -21,7 +21,7 @@ from support.builders import (
     without_status,
 )
 
-ID = make_desired().cluster_id
+ID = make_applied().cluster_id
 
 
 def without_volume_records(observed: Observation) -> Observation:

@@ -5,13 +5,13 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.controllers.cluster.state.desired.rendering import (
+from etcd_operator.controllers.cluster.state.applied.rendering import (
     applied_spec_json,
     find_spec_problems,
     pending_spec_paths,
     render,
 )
-from support.builders import make_desired
+from support.builders import make_applied
 
 
 def spec(**fields: Any) -> EtcdClusterSpec:
@@ -52,7 +52,7 @@ def test_a_change_that_applies_at_once_is_not_pending(change: dict[str, Any]) ->
     assert pending_spec_paths(spec(**change), spec()) == ()
     assert applied_spec_json(spec(**change)) == applied_spec_json(spec())
     # Otherwise the change would be taken for one of the operator, and would wait for the other clusters.
-    assert render(make_desired(), spec(**change)) == render(make_desired(), spec())
+    assert render(make_applied(), spec(**change)) == render(make_applied(), spec())
 
 
 def test_applied_spec_round_trips_through_json() -> None:

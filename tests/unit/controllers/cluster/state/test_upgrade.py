@@ -6,13 +6,13 @@ import pytest
 
 from etcd_operator.controllers.cluster.operations.common.steps import AddMember, Annotate, Apply, FillLog, MoveLeader
 from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart
-from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, with_frequent_snapshots
+from etcd_operator.controllers.cluster.state.applied.upgrade import UPGRADE_SNAPSHOT_ENTRIES, with_frequent_snapshots
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.model import Member
 from support.builders import (
     edited,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -49,7 +49,7 @@ def simulate_rollout(observed: Observation, version: str, storage: str) -> Obser
     assert isinstance(step, MoveLeader)
     observed = sync_objects(restart_with_new_uid(with_versions(observed, version, storage, leader=step.member), "a-0"))
     if plan_for(observed).rule == "pad_raft_log":
-        observed = applied_up_to(observed, make_state(observed).desired.log_index)
+        observed = applied_up_to(observed, make_state(observed).applied.log_index)
     return apply_records(observed)
 
 
@@ -67,9 +67,9 @@ def restart_with_new_uid(observed: Observation, member: str) -> Observation:
     """Restart the member, give its pod an unused UID, and let it report the version of its new spec."""
     uid = f"{observed.objects.pods[member].uid}-next"
     observed = simulate_restart(observed, member)
-    desired, response = make_state(observed).desired, observed.answers[member]
+    applied, response = make_state(observed).applied, observed.answers[member]
     assert response.status is not None
-    status = replace(response.status, version=desired.with_spec_of(desired.hash_of(member)).spec.version)
+    status = replace(response.status, version=applied.with_spec_of(applied.hash_of(member)).spec.version)
     observed = with_answer(observed, member, replace(response, status=status))
     return edited(observed, "pods", member, lambda manifest: manifest["metadata"].update(uid=uid))
 
@@ -106,10 +106,10 @@ def test_members_that_ran_3_5_restart_on_3_6_once_more_before_3_7() -> None:
     assert message is not None
     assert "(0 of 3 done). The members first restart on 3.6.16, because 3.7.3 cannot read logs of 3.5.35" in message
     observed = simulate_rollout(observed, "3.6.16", "3.6.0")
-    assert (make_state(observed).desired.spec.version, recorded_log_version(observed)) == ("3.6.16", None)
+    assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.6.16", None)
     assert "(0 of 3 done). The spec changed (spec.version)." in (describe_rolling_restart(make_state(observed)) or "")
     observed = simulate_rollout(observed, "3.7.3", "3.6.0")
-    assert (make_state(observed).desired.spec.version, recorded_log_version(observed)) == ("3.7.3", None)
+    assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.7.3", None)
     assert plan_for(observed).rule == "steady_state"
 
 
@@ -134,49 +134,49 @@ def after_extra_restart() -> Observation:
 
 def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     observed = after_extra_restart()
-    desired = make_state(observed).desired
-    assert desired.other_specs[desired.target_hash].options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
-    assert desired.log_index == 100 + UPGRADE_SNAPSHOT_ENTRIES + 1
+    applied = make_state(observed).applied
+    assert applied.other_specs[applied.target_hash].options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
+    assert applied.log_index == 100 + UPGRADE_SNAPSHOT_ENTRIES + 1
     step = only_step(observed)
     assert isinstance(step, FillLog)
     assert (step.via_member, step.entries) == ("a-1", UPGRADE_SNAPSHOT_ENTRIES + 1)
     assert "(3 of 3 done). The members first restart on 3.6.16" in (
         describe_rolling_restart(make_state(observed)) or ""
     )
-    late = applied_up_to(observed, desired.log_index, "a-0", "a-1")
+    late = applied_up_to(observed, applied.log_index, "a-0", "a-1")
     assert (plan_for(late).rule, recorded_log_version(late)) == ("wait_for_operations", "3.5.35")
     assert plan_for(late).waiting.endswith("a Raft snapshot, which the upgrade requires.")
-    observed = apply_records(applied_up_to(late, desired.log_index, "a-2"))
-    assert (make_state(observed).desired.spec.version, recorded_log_version(observed)) == ("3.6.16", None)
-    assert make_state(observed).desired.spec.options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
+    observed = apply_records(applied_up_to(late, applied.log_index, "a-2"))
+    assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.6.16", None)
+    assert make_state(observed).applied.spec.options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
     observed = simulate_rollout(observed, "3.7.3", "3.6.0")
-    assert make_state(observed).desired.spec.options.snapshot_count == 10000
-    assert make_state(observed).desired.log_index == 0
+    assert make_state(observed).applied.spec.options.snapshot_count == 10000
+    assert make_state(observed).applied.log_index == 0
 
 
 def test_member_outage_resets_snapshot_target_index() -> None:
     observed = applied_up_to(after_extra_restart(), 150)
     away = sync_objects(with_answer(with_pod(observed, "a-2", ready=False), "a-2", no_response(ErrorKind.REFUSED)))
-    assert make_state(away).desired.log_index == 0
+    assert make_state(away).applied.log_index == 0
     assert not [step for step in plan_for(away).steps if isinstance(step, FillLog)]
     assert (
-        make_state(sync_objects(applied_up_to(observed, 170))).desired.log_index == 100 + UPGRADE_SNAPSHOT_ENTRIES + 1
+        make_state(sync_objects(applied_up_to(observed, 170))).applied.log_index == 100 + UPGRADE_SNAPSHOT_ENTRIES + 1
     )
     again = sync_objects(applied_up_to(with_object(away, "pods", observed.objects.pods["a-2"].raw), 170, "a-0", "a-1"))
     again = sync_objects(applied_up_to(with_answer(again, "a-2", observed.answers["a-2"]), 170))
-    assert make_state(again).desired.log_index == 170 + UPGRADE_SNAPSHOT_ENTRIES + 1
+    assert make_state(again).applied.log_index == 170 + UPGRADE_SNAPSHOT_ENTRIES + 1
 
 
 def test_lower_user_snapshot_count_is_kept() -> None:
-    assert with_frequent_snapshots(make_desired(options={"snapshotCount": 50}).spec).options.snapshot_count == 50
+    assert with_frequent_snapshots(make_applied(options={"snapshotCount": 50}).spec).options.snapshot_count == 50
 
 
 def test_canceled_upgrade_restores_snapshot_count() -> None:
     observed = with_spec(
         simulate_rollout(with_versions(from_3_5(), "3.6.16", "3.6.0"), "3.6.16", "3.6.0"), version="3.6.16"
     )
-    desired = make_state(observed).desired
-    assert desired.other_specs[desired.target_hash].options.snapshot_count == 10000
+    applied = make_state(observed).applied
+    assert applied.other_specs[applied.target_hash].options.snapshot_count == 10000
     assert plan_for(observed).steps
 
 
@@ -214,7 +214,7 @@ def test_no_member_joins_before_last_restart() -> None:
     back = sync_objects(restart_with_new_uid(observed, "a-0"))
     for starting in (with_answer(back, "a-0", no_response(ErrorKind.REFUSED)), back):
         starting = sync_objects(with_pod(starting, "a-0", ready=False, uid="new"))
-        assert make_state(starting).desired.spec.version == "3.5.35"
+        assert make_state(starting).applied.spec.version == "3.5.35"
         assert not adds_member(starting), "it would join on 3.5, where etcd may have raised its version"
     assert adds_member(apply_records(with_versions(back, "3.6.16", "3.5.0", leader="a-1")))
 
@@ -227,16 +227,16 @@ def test_no_member_joins_between_3_6_and_3_7_restarts() -> None:
 def test_target_revision_is_kept_while_a_member_is_down() -> None:
     observed = with_versions(from_3_5(), "3.6.16", "3.6.0")
     observed = sync_objects(restart_with_new_uid(observed, "a-1"))
-    target = make_state(observed).desired.target_hash
+    target = make_state(observed).applied.target_hash
     away = with_answer(observed, "a-1", no_response())
-    assert make_state(away).desired.target_hash == target != make_state(away).desired.template_hash
+    assert make_state(away).applied.target_hash == target != make_state(away).applied.template_hash
     assert "Waiting for a-1 to become ready" in (describe_rolling_restart(make_state(away)) or "")
 
 
 def test_cluster_created_on_3_6_upgrades_directly() -> None:
     observed = with_versions(with_spec(observation(version="3.6.16", tls=TLS), version="3.7.3"), "3.6.16", "3.6.0")
     observed = simulate_rollout(observed, "3.7.3", "3.6.0")
-    assert (make_state(observed).desired.spec.version, recorded_log_version(observed)) == ("3.7.3", None)
+    assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.7.3", None)
 
 
 def test_only_replacements_are_added_during_upgrade() -> None:
@@ -268,10 +268,10 @@ def test_upgrade_cannot_be_reverted_once_all_members_run_it() -> None:
     problem = make_state(late).version_problem
     assert problem is not None
     assert "without consent. Set spec.version back to 3.7.3" in problem.message
-    assert make_state(late).desired.target_hash == make_state(late).desired.hash_of("a-0")
+    assert make_state(late).applied.target_hash == make_state(late).applied.hash_of("a-0")
     assert plan_for(late).steps == plan_for(with_spec(late, version="3.7.3")).steps
     last = late.answers["a-0"].status
     assert last is not None
     older = with_answer(late, "a-0", replace(late.answers["a-0"], status=replace(last, version="3.6.16")))
     assert make_state(older).version_problem is None
-    assert make_state(older).desired.target_hash == make_state(older).desired.template_hash
+    assert make_state(older).applied.target_hash == make_state(older).applied.template_hash

@@ -38,13 +38,13 @@ COPIED_SECRET_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoin
 
 def sync_client_secrets(state: ClusterState) -> Plan | None:
     """Issue and renew the client Secrets in the cluster's namespace, and delete those of removed or refused clients."""
-    observed, desired = state.observed, state.desired
-    if not desired.bootstrapped:
+    observed, applied = state.observed, state.applied
+    if not applied.bootstrapped:
         return None
     clients, refused = clients_by_name(state), refused_clients(state)
     steps = [step for client in clients_with_certificates(state) for step in _client_secret_steps(state, client)]
     for name, live in observed.objects.secrets.items():
-        client = desired.names.client_of_secret(name)
+        client = applied.names.client_of_secret(name)
         if client is None or not is_owned(observed, live):
             continue
         if client not in clients:
@@ -55,21 +55,21 @@ def sync_client_secrets(state: ClusterState) -> Plan | None:
 
 
 def _client_secret_steps(state: ClusterState, client: ClientAccess) -> Iterable[Step]:
-    observed, desired = state.observed, state.desired
-    request = named_client_leaf(desired, client)
+    observed, applied = state.observed, state.applied
+    request = named_client_leaf(applied, client)
     if request.secret in observed.client_secrets.name_conflicts:
         return ()
     # A new client's Secret is created only after the default client Secret exists. Existing Secrets are still renewed.
-    if not {request.secret, desired.names.client_access} & observed.objects.secrets.keys():
+    if not {request.secret, applied.names.client_access} & observed.objects.secrets.keys():
         return ()
-    steps = leaf_certificate_steps(observed, desired, request, endpoint_data(desired))
-    return steps or correct_secret_metadata(observed, desired, request.secret)
+    steps = leaf_certificate_steps(observed, applied, request, endpoint_data(applied))
+    return steps or correct_secret_metadata(observed, applied, request.secret)
 
 
 def add_copies_finalizer(state: ClusterState) -> Plan | None:
     """Add the finalizer before the first Secret is copied to another namespace."""
     cluster = state.observed.cluster
-    if has_copies_finalizer(cluster) or not state.desired.bootstrapped or not allowed_copies(state):
+    if has_copies_finalizer(cluster) or not state.applied.bootstrapped or not allowed_copies(state):
         return None
     if cluster.metadata.deletion_timestamp:  # The API server accepts no new finalizers.
         return None
@@ -79,16 +79,16 @@ def add_copies_finalizer(state: ClusterState) -> Plan | None:
 
 def sync_secret_copies(state: ClusterState) -> Plan | None:
     """Write the Secret copies that are missing or outdated, and delete those that should not exist."""
-    observed, desired = state.observed, state.desired
-    if not desired.bootstrapped or not has_copies_finalizer(observed.cluster):
+    observed, applied = state.observed, state.applied
+    if not applied.bootstrapped or not has_copies_finalizer(observed.cluster):
         return None
     steps: list[Step] = []
     for target, client in allowed_copies(state).items():
-        data = observed.objects.secret_data(desired.names.client_secret(client))
+        data = observed.objects.secret_data(applied.names.client_secret(client))
         live = observed.client_secrets.copies.get(target)
         if not set(COPIED_SECRET_KEYS) <= data.keys() or _must_skip_copy(state, target):
             continue
-        copy = client_copy(desired, client, target[0], {key: data[key] for key in COPIED_SECRET_KEYS})
+        copy = client_copy(applied, client, target[0], {key: data[key] for key in COPIED_SECRET_KEYS})
         if live is None or not is_satisfied(copy, live.raw):
             reason = f"Copying Secret {target[1]} to namespace {target[0]} for client {client}."
             copy = with_secret_type(copy, live.raw if live else None)

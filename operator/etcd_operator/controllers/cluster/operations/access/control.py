@@ -13,15 +13,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.operations.access.proxy import sync_network_policies
-from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import ChangeAuth, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests
 from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_certificate_steps
 from etcd_operator.controllers.cluster.resources.records import AccessRecord
 from etcd_operator.controllers.cluster.resources.secrets import binding_leaf
 from etcd_operator.controllers.cluster.state import access_control
+from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.access import stored_identities
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, Action, AuthChange, AuthStore
@@ -38,16 +38,16 @@ def close_client_ports(state: ClusterState) -> Plan | None:
 
     Closing the client Service would not be enough, because clients can reach a member by its DNS name.
     """
-    desired = state.desired
-    if not (state.initialized and desired.bootstrapped and desired.is_closed_to_clients):
+    applied = state.applied
+    if not (state.initialized and applied.bootstrapped and applied.is_closed_to_clients):
         return None
     return sync_network_policies(state)
 
 
 def sync_access_control(state: ClusterState) -> Plan | None:
     """Plan the next change of etcd's users and roles, or the next update of the access record."""
-    desired, store, record = state.desired, state.observed.auth, state.desired.access
-    if record is not None and not desired.wants_access_control:
+    applied, store, record = state.applied, state.observed.auth, state.applied.access
+    if record is not None and not applied.wants_access_control:
         # As soon as access control is disabled, ApiServerBindings copy the certificate of etcd's root user. Record its
         # CA now, because this record is reused if access control is enabled again before the record is removed.
         shared = replace(record, shared_root_ca=_client_ca_digest(state) or record.shared_root_ca)
@@ -58,9 +58,9 @@ def sync_access_control(state: ClusterState) -> Plan | None:
     if owners := access_control.pending_owner_changes(state):
         return _send(state, owners)  # A binding gets its user only after its namespace owns the prefix.
     if record is None:
-        return _start(state, store) if desired.wants_access_control else None
+        return _start(state, store) if applied.wants_access_control else None
     changes = access_control.pending_auth_changes(state, store)
-    if not desired.wants_access_control:
+    if not applied.wants_access_control:
         return _send(state, changes) if changes else _stop(state, store)
     users = access_control.requested_users(state)
     clients = {user.name for user in users if user.identity is None and not user.refusal}
@@ -76,10 +76,10 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         return _record(state, intent, "Preparing a change of etcd's users and roles.")
     if changes:
         return _send(state, changes)
-    applied = _with_restart_progress(
-        state, replace(record, cluster_id=desired.cluster_id, clients=tuple(sorted(clients)))
+    updated = _with_restart_progress(
+        state, replace(record, cluster_id=applied.cluster_id, clients=tuple(sorted(clients)))
     )
-    return _record(state, applied, "The users and roles in etcd match the spec.") if applied != record else None
+    return _record(state, updated, "The users and roles in etcd match the spec.") if updated != record else None
 
 
 def _start(state: ClusterState, store: AuthStore) -> Plan | None:
@@ -87,7 +87,7 @@ def _start(state: ClusterState, store: AuthStore) -> Plan | None:
     if state.observed.bindings is None or access_control.start_blocker(state):
         return None
     record = AccessRecord(
-        cluster_id=state.desired.cluster_id,
+        cluster_id=state.applied.cluster_id,
         was_enabled=store.status.enabled,
         # Assume that an API server has the root user's certificate. A copy can outlive its ApiServerBinding.
         shared_root_ca=_client_ca_digest(state),
@@ -102,7 +102,7 @@ def _stop(state: ClusterState, store: AuthStore) -> Plan:
 
 
 def _client_ca_digest(state: ClusterState) -> str:
-    ca = signing_ca(state.observed, state.desired, "client")
+    ca = signing_ca(state.observed, state.applied, "client")
     return ca_bundle_digest(ca.signer.cert_pem) if ca else ""
 
 
@@ -111,13 +111,13 @@ def _may_have_clients(state: ClusterState) -> bool:
 
     A new cluster has no clients, because it publishes its client Secrets only after its users and roles are applied.
     """
-    desired = state.desired
-    return not desired.is_closed_to_clients or desired.names.client_access in state.observed.objects.secrets
+    applied = state.applied
+    return not applied.is_closed_to_clients or applied.names.client_access in state.observed.objects.secrets
 
 
 def _with_restart_progress(state: ClusterState, record: AccessRecord) -> AccessRecord:
     """Record the current pods as outdated if a restart is due, and clear that list when the restart has finished."""
-    pods, restored = state.observed.objects.pods.values(), state.desired.restored
+    pods, restored = state.observed.objects.pods.values(), state.applied.restored
     if record.is_restart_due:
         if restored is not None and restored.phase == "Starting":
             return record  # Restart later, because verifying the restored data needs all members.
@@ -129,7 +129,7 @@ def _with_restart_progress(state: ClusterState, record: AccessRecord) -> AccessR
 
 
 def _record(state: ClusterState, record: AccessRecord | None, reason: str) -> Plan:
-    return record_desired_state(replace(state.desired, access=record), reason)
+    return record_applied_state(replace(state.applied, access=record), reason)
 
 
 def _send(state: ClusterState, changes: Sequence[AuthChange]) -> Plan | None:
@@ -165,15 +165,15 @@ def sync_binding_secrets(state: ClusterState) -> Plan | None:
 
     The Secrets for namespaces that are no longer in `spec.access.bindingNamespaces` are deleted.
     """
-    observed, desired = state.observed, state.desired
+    observed, applied = state.observed, state.applied
     identities = access_control.identities_with_certificates(state)
     steps: list[Step] = []
     for identity in identities:
-        leaf = binding_leaf(desired, identity)
-        issuance = leaf_certificate_steps(observed, desired, leaf, identity.secret_data)
-        steps += issuance or correct_secret_metadata(observed, desired, leaf.secret)
+        leaf = binding_leaf(applied, identity)
+        issuance = leaf_certificate_steps(observed, applied, leaf, identity.secret_data)
+        steps += issuance or correct_secret_metadata(observed, applied, leaf.secret)
     for identity in stored_identities(observed):
-        live = observed.objects.secrets[identity.secret_name(desired.names)]
+        live = observed.objects.secrets[identity.secret_name(applied.names)]
         if identity not in identities and is_owned(observed, live):
             reason = f"Namespace {identity.namespace} is no longer listed in spec.access.bindingNamespaces."
             steps.append(Delete.of(live, reason))
@@ -185,12 +185,12 @@ def wait_for_access_control(state: ClusterState) -> Plan | None:
 
     This matters when a request to etcd has failed and is about to be repeated.
     """
-    desired, store = state.desired, state.observed.auth
-    if not desired.bootstrapped or not access_control.depends_on_users(state):
+    applied, store = state.applied, state.observed.auth
+    if not applied.bootstrapped or not access_control.depends_on_users(state):
         return None
     if not state.membership.confirmed or access_control.access_control_problem(state):
         return None
-    is_recorded = desired.wants_access_control and desired.access is not None
+    is_recorded = applied.wants_access_control and applied.access is not None
     if store is not None and is_recorded and not access_control.pending_auth_changes(state, store):
         return None
     return Plan(waiting="Waiting for etcd's users and roles to match the spec.")

@@ -17,12 +17,12 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_template_problems,
 )
 from etcd_operator.controllers.cluster.resources.services import member_services
-from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.operator_rollout import (
+from etcd_operator.controllers.cluster.state.applied.operator_rollout import (
     must_keep_proxy_templates,
     proxy_config_map_with_source,
     proxy_login,
 )
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import may_be_used_by_api_server
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.core.kube.names import proxy_selector
@@ -33,25 +33,25 @@ def sync_proxy(state: ClusterState) -> Plan | None:
     """Apply missing or changed proxy objects. The Deployment comes after the objects that its pods use.
 
     An operator upgrade can change the proxy's ConfigMap and Deployment. Such a change is held back until the upgrade's
-    rollout has reached this cluster and its members have restarted. See `state.desired.operator_rollout`.
+    rollout has reached this cluster and its members have restarted. See `state.applied.operator_rollout`.
     """
-    observed, desired = state.observed, state.desired
-    if proxy_template_problems(desired.proxy):
+    observed, applied = state.observed, state.applied
+    if proxy_template_problems(applied.proxy):
         return None  # The proxies keep their settings. The status reports the problems.
     login = proxy_login(observed)
-    is_held = must_keep_proxy_templates(observed, desired)
-    config = None if is_held else proxy_config_map_with_source(desired)
-    deployment = None if is_held else proxy_deployment(desired, login)
+    is_held = must_keep_proxy_templates(observed, applied)
+    config = None if is_held else proxy_config_map_with_source(applied)
+    deployment = None if is_held else proxy_deployment(applied, login)
     prerequisites = (
-        *apply_steps(state, observed.objects.secrets, [proxy_secret(desired, login)]),
+        *apply_steps(state, observed.objects.secrets, [proxy_secret(applied, login)]),
         *apply_steps(state, observed.objects.config_maps, [config]),
-        *apply_steps(state, observed.objects.services, [members_service(desired)]),
+        *apply_steps(state, observed.objects.services, [members_service(applied)]),
     )
     if prerequisites:
         return Plan(steps=prerequisites)
     steps = (
         *apply_steps(state, observed.objects.deployments, [deployment]),
-        *apply_steps(state, observed.objects.disruption_budgets, [proxy_disruption_budget(desired)]),
+        *apply_steps(state, observed.objects.disruption_budgets, [proxy_disruption_budget(applied)]),
     )
     return Plan.if_any(steps)
 
@@ -62,13 +62,13 @@ def sync_member_services(state: ClusterState) -> Plan | None:
     A removed member's Service is kept while an API server still lists the Service's port as an etcd endpoint. Otherwise
     another Service could take the port and receive that API server's requests. The kept Service answers no requests.
     """
-    desired, live = state.desired, state.observed.objects.services
-    wanted = member_services(desired)
+    applied, live = state.applied, state.observed.objects.services
+    wanted = member_services(applied)
     names = {service["metadata"]["name"] for service in wanted}
     deletions = (
         Delete.of(service, "It no longer exposes a member.")
         for name, service in live.items()
-        if desired.names.member_of_service(name) and name not in names and is_owned(state.observed, service)
+        if applied.names.member_of_service(name) and name not in names and is_owned(state.observed, service)
         if not may_be_used_by_api_server(state.observed, service)
     )
     steps = (*apply_steps(state, live, wanted), *deletions)
@@ -81,24 +81,24 @@ def sync_network_policies(state: ClusterState) -> Plan | None:
     This rule runs before any member is restarted or replaced for being unhealthy, because a missing policy can be the
     cause. If the API server rejects a policy, the other rules still run.
     """
-    return Plan.if_any(apply_steps(state, state.observed.objects.network_policies, network_policies(state.desired)))
+    return Plan.if_any(apply_steps(state, state.observed.objects.network_policies, network_policies(state.applied)))
 
 
 def remove_proxy(state: ClusterState) -> Plan | None:
     """Delete unneeded proxy objects and NetworkPolicies. A disabled proxy stays while the client Service selects it."""
-    desired = state.desired
-    live = state.observed.objects.services.get(desired.names.client_service)
-    if not desired.proxy.enabled and live and live.spec.get("selector") == proxy_selector(desired.names.name):
+    applied = state.applied
+    live = state.observed.objects.services.get(applied.names.client_service)
+    if not applied.proxy.enabled and live and live.spec.get("selector") == proxy_selector(applied.names.name):
         return None
     wanted = {
         (manifest["kind"], manifest["metadata"]["name"])
         for manifest in (
-            proxy_secret(desired, state.observed.fresh_login),
-            proxy_config_map(desired),
-            members_service(desired),
-            proxy_deployment(desired, state.observed.fresh_login),
-            proxy_disruption_budget(desired),
-            *network_policies(desired),
+            proxy_secret(applied, state.observed.fresh_login),
+            proxy_config_map(applied),
+            members_service(applied),
+            proxy_deployment(applied, state.observed.fresh_login),
+            proxy_disruption_budget(applied),
+            *network_policies(applied),
         )
         if manifest is not None
     }
@@ -111,7 +111,7 @@ def remove_proxy(state: ClusterState) -> Plan | None:
 
 def _owned_objects(state: ClusterState) -> Iterator[KubeObject]:
     """Yield the existing proxy objects and NetworkPolicies that this EtcdCluster owns."""
-    objects, names = state.observed.objects, state.desired.names
+    objects, names = state.observed.objects, state.applied.names
     candidates = (
         (objects.deployments, names.proxy),
         (objects.disruption_budgets, names.proxy),

@@ -3,4 +3,4 @@
 from etcd_operator.controllers.cluster.operations.common.operation import Operation
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 
-BOOTSTRAP = Operation(name=OperationName.BOOTSTRAP, is_active=lambda state: not state.desired.bootstrapped)
+BOOTSTRAP = Operation(name=OperationName.BOOTSTRAP, is_active=lambda state: not state.applied.bootstrapped)

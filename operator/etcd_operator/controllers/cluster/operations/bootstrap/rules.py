@@ -8,11 +8,11 @@ Afterward, no rule in this module starts another bootstrap.
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan, RecordBootstrap, Step
+from etcd_operator.controllers.cluster.state.applied.cluster import applied_for_new_bootstrap
+from etcd_operator.controllers.cluster.state.applied.rendering import applied_spec_json, is_rendering_outdated
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.cluster import desired_for_new_bootstrap
-from etcd_operator.controllers.cluster.state.desired.rendering import applied_spec_json, is_rendering_outdated
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.timestamps import timestamp
@@ -39,37 +39,37 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
     identity. A name in the member list does not prove a start, because initial members have names from the first log
     entry (observed on 3.7; isMemberBootstrapped checks URLs).
     """
-    desired, members = state.desired, state.membership
-    if desired.bootstrapped or desired.awaits_backup or members.list is None or not members.confirmed:
+    applied, members = state.applied, state.membership
+    if applied.bootstrapped or applied.awaits_backup or members.list is None or not members.confirmed:
         return None
     if state.observed.cluster.spec.bootstrap.from_ is not None:
         return None  # The members started empty, but the user has asked for a backup since.
     published = {member.name for member in members.list.members if member.client_urls}
-    if published != set(desired.members) or len(members.list.members) != len(desired.members):
+    if published != set(applied.members) or len(members.list.members) != len(applied.members):
         return None
     cluster_id = hex_id(members.list.cluster_id)
     record = read_cluster_record(state.observed.stateful_set)
-    if cluster_id != desired.initial_cluster_id or record is None or record.bootstrap_id != desired.bootstrap_id:
+    if cluster_id != applied.initial_cluster_id or record is None or record.bootstrap_id != applied.bootstrap_id:
         return None  # The members or the StatefulSet belong to an abandoned bootstrap.
     step = RecordBootstrap(
         cluster_id=cluster_id,
-        bootstrap_id=desired.bootstrap_id,
+        bootstrap_id=applied.bootstrap_id,
         recorded_at=timestamp(state.observed.at),
-        reason=f"All {len(desired.members)} members have joined etcd cluster {cluster_id}.",
+        reason=f"All {len(applied.members)} members have joined etcd cluster {cluster_id}.",
     )
     return Plan.of(step)
 
 
 def restart_bootstrap_after_change(state: ClusterState) -> Plan | None:
     """Restart the bootstrap if the spec or the generated pods changed before the cluster ID was recorded."""
-    desired = state.desired
-    if desired.bootstrapped or state.problems or not state.initialized:
+    applied = state.applied
+    if applied.bootstrapped or state.problems or not state.initialized:
         return None
-    if desired.applied_spec != applied_spec_json(state.observed.cluster.spec):
+    if applied.applied_spec != applied_spec_json(state.observed.cluster.spec):
         return _restart_bootstrap(
             state, f"The spec changed before the bootstrap was complete ({', '.join(state.pending)})."
         )
-    if is_rendering_outdated(desired):
+    if is_rendering_outdated(applied):
         return _restart_bootstrap(state, "The operator was upgraded before the bootstrap was complete.")
     return None
 
@@ -80,8 +80,8 @@ def restart_stuck_bootstrap(state: ClusterState) -> Plan | None:
     This was observed when a member was killed within milliseconds of its first write. The member restarts with an
     empty log, and the members wait for each other indefinitely.
     """
-    desired = state.desired
-    if desired.bootstrapped or desired.awaits_backup:
+    applied = state.applied
+    if applied.bootstrapped or applied.awaits_backup:
         return None
     for member in state.membership.members:
         if member.cannot_start and member.problem and member.problem.reason in FATAL_BOOTSTRAP_REASONS:
@@ -95,12 +95,12 @@ def restart_stuck_bootstrap(state: ClusterState) -> Plan | None:
 
 def remove_abandoned_members(state: ClusterState) -> Plan | None:
     """Delete the StatefulSet, the pods and the unbound claims of an abandoned bootstrap."""
-    observed, desired = state.observed, state.desired
+    observed, applied = state.observed, state.applied
     live = observed.stateful_set
-    if desired.bootstrapped:
+    if applied.bootstrapped:
         return None
     record = read_cluster_record(live)
-    if live is None or (record is not None and record.bootstrap_id == desired.bootstrap_id):
+    if live is None or (record is not None and record.bootstrap_id == applied.bootstrap_id):
         return _remove_abandoned_pods(state)
     if record is None:  # The annotation was removed externally. The next apply restores it.
         return None
@@ -120,21 +120,21 @@ def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
     return Plan.if_any(
         Delete.of(member.active_pod, "The cluster never started and is being created again.")
         for member in state.membership.members
-        if member.active_pod and member.report and hex_id(member.report.cluster_id) != state.desired.initial_cluster_id
+        if member.active_pod and member.report and hex_id(member.report.cluster_id) != state.applied.initial_cluster_id
     )
 
 
 def wait_for_bootstrap(state: ClusterState) -> Plan | None:
     """Report how many members respond during the bootstrap."""
-    if state.desired.bootstrapped:
+    if state.applied.bootstrapped:
         return None
-    responding = f"{state.membership.responding_count} of {len(state.desired.members)} members respond."
+    responding = f"{state.membership.responding_count} of {len(state.applied.members)} members respond."
     return Plan(waiting=f"The cluster is bootstrapping. {responding}")
 
 
 def _restart_bootstrap(state: ClusterState, reason: str) -> Plan:
     """Record a new bootstrap ID. Later reconciles delete the objects that belong to the previous ID."""
-    return record_desired_state(desired_for_new_bootstrap(state.observed), f"Restarting the bootstrap. {reason}")
+    return record_applied_state(applied_for_new_bootstrap(state.observed), f"Restarting the bootstrap. {reason}")
 
 
 def _has_election_timed_out(state: ClusterState) -> bool:

@@ -30,15 +30,15 @@ def pod_checks(state: ClusterState, member: MemberState, template_hash: str = ""
     """
     if member.pod is None or member.pod.is_terminating or member.cannot_run:
         return ()
-    desired = replace(state.desired, stateful_set_hash=template_hash or state.desired.hash_of(member.name))
+    applied = replace(state.applied, stateful_set_hash=template_hash or state.applied.hash_of(member.name))
     return CheckDeletion(old=member.pod.raw), CheckReplacement(
-        old=member.pod.raw, new=member_pod(desired, member.pod.raw)
+        old=member.pod.raw, new=member_pod(applied, member.pod.raw)
     )
 
 
 def volume_checks(state: ClusterState, member: MemberState) -> tuple[Check, ...]:
     """Return the checks for replacing a member's pod and PVC. The new PVC has the size in the spec."""
-    old = state.observed.objects.claims[state.desired.names.claim(member.name)].raw
+    old = state.observed.objects.claims[state.applied.names.claim(member.name)].raw
     resources = {"requests": {"storage": str(state.observed.cluster.spec.storage.size)}}
     new = {**old, "spec": {**old["spec"], "resources": resources}}
     return *pod_checks(state, member), CheckDeletion(old=old), CheckReplacement(old=old, new=new)

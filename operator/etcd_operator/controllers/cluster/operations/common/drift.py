@@ -16,16 +16,16 @@ def apply_steps(state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Man
     for manifest in wanted:
         if manifest is None:
             continue
-        name, desired = manifest["metadata"]["name"], with_hash(manifest)
+        name, hashed = manifest["metadata"]["name"], with_hash(manifest)
         existing = live.get(name)
-        if not state.observed.is_applied(desired, existing):
+        if not state.observed.is_applied(hashed, existing):
             subject = f"{manifest['kind']} {name}"
-            change = f"Creating {subject}." if existing is None else _describe_changes(subject, desired, existing.raw)
-            steps.append(Apply(manifest=desired, absent=existing is None, reason=change))
+            change = f"Creating {subject}." if existing is None else _describe_changes(subject, hashed, existing.raw)
+            steps.append(Apply(manifest=hashed, absent=existing is None, reason=change))
     return steps
 
 
-def _describe_changes(subject: str, desired: n.Manifest, existing: n.Manifest) -> str:
+def _describe_changes(subject: str, wanted: n.Manifest, existing: n.Manifest) -> str:
     """Summarize the changed fields for an event. The cause can be a spec change or drift."""
-    fields = differences(desired, existing)
+    fields = differences(wanted, existing)
     return f"Updating {subject}: {list_names(fields, limit=2) or 'removing obsolete fields'}."

@@ -26,7 +26,7 @@ def diagnose_helper_pod(state: ClusterState, member: str, pod: Pod) -> str | Non
 
 def find_relay_pod(state: ClusterState) -> Pod | None:
     """Return the relay pod, which serves the backup to the other pods of a restore, or `None` if there is none."""
-    return state.observed.objects.other_pods.get(state.desired.names.relay)
+    return state.observed.objects.other_pods.get(state.applied.names.relay)
 
 
 def last_entry(pod: Pod) -> LogPosition | None:

@@ -9,9 +9,9 @@ from etcd_operator.core.backup.revision_bump import revision_bump
 
 def highest_revision(state: ClusterState) -> int:
     """Return the highest revision that the cluster is known to have reached."""
-    restored = state.desired.restored
+    restored = state.applied.restored
     revisions = [m.report.revision for m in state.membership.members if m.report]
-    if (recovery := state.desired.recovery) and not recovery.active:
+    if (recovery := state.applied.recovery) and not recovery.active:
         revisions.append(recovery.revision + recovery.revision_bump)
     if restored:
         revisions.append(restored.revision)

@@ -8,8 +8,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Plan, Step
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -22,34 +22,34 @@ from etcd_operator.core.kube.views import Pod
 POD_REMOVAL_DELAY = timedelta(seconds=15)
 
 
-def record_desired_state(desired: DesiredCluster, reason: str) -> Plan:
-    """Write the desired state to the ConfigMap, which pods start from. The next reconcile updates the StatefulSet."""
-    return Plan.of(Apply.of(config_map(desired), reason))
+def record_applied_state(applied: AppliedCluster, reason: str) -> Plan:
+    """Write the applied state to the ConfigMap, which pods start from. The next reconcile updates the StatefulSet."""
+    return Plan.of(Apply.of(config_map(applied), reason))
 
 
-def record_restore(desired: DesiredCluster, restore: PendingRestore | None, reason: str) -> Plan:
+def record_restore(applied: AppliedCluster, restore: PendingRestore | None, reason: str) -> Plan:
     """Record the next state of a restore in the ConfigMap. `None` cancels the restore."""
-    return record_desired_state(replace(desired, restore=restore), reason)
+    return record_applied_state(replace(applied, restore=restore), reason)
 
 
 def correct_config_map(state: ClusterState, reason: str) -> tuple[Step, ...]:
-    return _correct(state, config_map(state.desired), state.observed.objects.config_maps, reason)
+    return _correct(state, config_map(state.applied), state.observed.objects.config_maps, reason)
 
 
 def correct_stateful_set(state: ClusterState, reason: str) -> tuple[Step, ...]:
-    return _correct(state, stateful_set(state.desired), state.observed.objects.stateful_sets, reason)
+    return _correct(state, stateful_set(state.applied), state.observed.objects.stateful_sets, reason)
 
 
 def _correct(state: ClusterState, manifest: n.Manifest, named: ObjectsByName, reason: str) -> tuple[Step, ...]:
-    desired, live = with_hash(manifest), named.get(manifest["metadata"]["name"])
-    if state.observed.is_applied(desired, live):
+    wanted, live = with_hash(manifest), named.get(manifest["metadata"]["name"])
+    if state.observed.is_applied(wanted, live):
         return ()
-    return (Apply(manifest=desired, absent=live is None, reason=reason),)
+    return (Apply(manifest=wanted, absent=live is None, reason=reason),)
 
 
 def pods_using_member_volumes(state: ClusterState) -> list[Pod]:
     """Return every pod that has a member's name or mounts a member's volume, regardless of its owner."""
-    objects, names = state.observed.objects, state.desired.names
+    objects, names = state.observed.objects, state.applied.names
     return [
         pod
         for pod in (*objects.pods.values(), *objects.other_pods.values())

@@ -7,8 +7,8 @@ from typing import Self
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.operations.gates import OperationName
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import LeafRequest, Side, ca_secret_name
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.members import Membership
@@ -52,14 +52,14 @@ class IssueCA(Step):
         rotation: The value of the annotation with which the user requested the rotation, or "".
     """
 
-    desired: DesiredCluster
+    applied: AppliedCluster
     side: Side
     current_ca: StoredCA | None = None
     expired_ca: StoredCA | None = None
     rotation: str = ""
 
     def action(self) -> str:
-        return f"apply Secret {ca_secret_name(self.desired, self.side)}"
+        return f"apply Secret {ca_secret_name(self.applied, self.side)}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -70,7 +70,7 @@ class IssueLeaf(Step):
     and the expiry are new.
     """
 
-    desired: DesiredCluster
+    applied: AppliedCluster
     request: LeafRequest
     ca: KeyPair
     extra_data: dict[str, bytes]
@@ -87,18 +87,18 @@ class StoreRequestKeys(Step):
     `keys` is the Secret's whole content. The executor generates a new key for each value that is `None`.
     """
 
-    desired: DesiredCluster
+    applied: AppliedCluster
     keys: Mapping[str, bytes | None] = field(repr=False)
 
     def action(self) -> str:
-        return f"apply Secret {self.desired.names.request_keys}"
+        return f"apply Secret {self.applied.names.request_keys}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RequestCertificate(Step):
     """Create a cert-manager CertificateRequest for a stored key."""
 
-    desired: DesiredCluster
+    applied: AppliedCluster
     request: IssuerRequest
     key_pem: bytes = field(repr=False)
 

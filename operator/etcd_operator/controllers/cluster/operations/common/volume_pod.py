@@ -7,7 +7,7 @@ agent image, which contains `etcd_operator.agent`.
 from collections.abc import Collection, Sequence
 
 from etcd_operator.api.pods import HelperSpec, PodTemplate
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster, owned_metadata
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_metadata
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_container, helper_pod
 from etcd_operator.core.helper.settings import (
@@ -31,15 +31,15 @@ _INHERITED_POD_FIELDS = ("securityContext", "hostUsers", "tolerations")
 _MEMBER_FIELDS = (*_INHERITED_POD_FIELDS, "nodeSelector", "affinity", "topologySpreadConstraints")
 
 
-def helper_metadata(desired: DesiredCluster, name: str, purpose: Purpose) -> Manifest:
+def helper_metadata(applied: AppliedCluster, name: str, purpose: Purpose) -> Manifest:
     """Build the metadata of a helper pod that the EtcdCluster owns."""
-    annotations = {SETTINGS_DIGEST: settings_digest(helper_settings(desired.spec))}
-    return {**owned_metadata(desired, name, annotations), "labels": helper_labels(desired.names.name, purpose)}
+    annotations = {SETTINGS_DIGEST: settings_digest(helper_settings(applied.spec))}
+    return {**owned_metadata(applied, name, annotations), "labels": helper_labels(applied.names.name, purpose)}
 
 
-def with_volume_settings(desired: DesiredCluster, pod: Manifest, *, skip_containers: Collection[str] = ()) -> Manifest:
+def with_volume_settings(applied: AppliedCluster, pod: Manifest, *, skip_containers: Collection[str] = ()) -> Manifest:
     """Apply the user's settings to a pod on a member's volume, except those that must match the member's pod."""
-    settings = helper_settings(desired.spec)
+    settings = helper_settings(applied.spec)
     template = settings.pod_template
     spec = {name: value for name, value in template.spec.items() if name not in _MEMBER_FIELDS}
     spec["containers"] = [
@@ -50,30 +50,30 @@ def with_volume_settings(desired: DesiredCluster, pod: Manifest, *, skip_contain
     return apply_settings(pod, settings, skip_containers=skip_containers)
 
 
-def volume_pod_spec(desired: DesiredCluster, member: str, node: str = "") -> Manifest:
+def volume_pod_spec(applied: AppliedCluster, member: str, node: str = "") -> Manifest:
     """Return pod spec fields with the member's claim as `data`. If `node` is "", the scheduler chooses."""
-    member_spec = stateful_set(desired)["spec"]["template"]["spec"]
+    member_spec = stateful_set(applied)["spec"]["template"]["spec"]
     return {
         **{key: member_spec[key] for key in ("imagePullSecrets", *_INHERITED_POD_FIELDS) if key in member_spec},
         **({"nodeName": node} if node else _node_constraints(member_spec)),
         "terminationGracePeriodSeconds": 1,
-        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": desired.names.claim(member)}}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": applied.names.claim(member)}}],
     }
 
 
 def build_cleanup_pod(
-    desired: DesiredCluster, member: str, directory_ids: Sequence[str], *, node: str, image: str
+    applied: AppliedCluster, member: str, directory_ids: Sequence[str], *, node: str, image: str
 ) -> Manifest:
     """Build the pod that deletes old data directories. `node` is where the member's volume is mounted."""
-    arguments = ["clean", desired.names.data_root, *directory_ids]
+    arguments = ["clean", applied.names.data_root, *directory_ids]
     pod = helper_pod(
         Purpose.CLEANUP,
         ",".join(directory_ids),
-        metadata=helper_metadata(desired, desired.names.cleanup_pod(member), Purpose.CLEANUP),
-        spec={**volume_pod_spec(desired, member, node), "restartPolicy": "OnFailure"},
-        containers=[volume_agent_container(desired, CLEANUP_CONTAINER, image, arguments, SMALL_LIMITS)],
+        metadata=helper_metadata(applied, applied.names.cleanup_pod(member), Purpose.CLEANUP),
+        spec={**volume_pod_spec(applied, member, node), "restartPolicy": "OnFailure"},
+        containers=[volume_agent_container(applied, CLEANUP_CONTAINER, image, arguments, SMALL_LIMITS)],
     )
-    return with_volume_settings(desired, pod)
+    return with_volume_settings(applied, pod)
 
 
 def _node_constraints(member_spec: Manifest) -> Manifest:
@@ -84,22 +84,22 @@ def _node_constraints(member_spec: Manifest) -> Manifest:
     return {key: value for key, value in constraints.items() if value}
 
 
-def etcd_container(desired: DesiredCluster) -> Manifest:
+def etcd_container(applied: AppliedCluster) -> Manifest:
     """Return the etcd container of the member template, including the changes from `spec.podTemplate`."""
-    containers: Sequence[Manifest] = stateful_set(desired)["spec"]["template"]["spec"]["containers"]
+    containers: Sequence[Manifest] = stateful_set(applied)["spec"]["template"]["spec"]["containers"]
     return next(container for container in containers if container["name"] == "etcd")
 
 
 def volume_agent_container(
-    desired: DesiredCluster, name: str, image: str, arguments: Sequence[str], limits: Manifest = _DEFAULT_LIMITS
+    applied: AppliedCluster, name: str, image: str, arguments: Sequence[str], limits: Manifest = _DEFAULT_LIMITS
 ) -> Manifest:
     """Build a container that runs the agent on the member's volume."""
-    return agent_container(name, image, arguments, **_container_fields(etcd_container(desired), limits))
+    return agent_container(name, image, arguments, **_container_fields(etcd_container(applied), limits))
 
 
-def volume_etcd_container(desired: DesiredCluster, name: str, command: Sequence[str]) -> Manifest:
+def volume_etcd_container(applied: AppliedCluster, name: str, command: Sequence[str]) -> Manifest:
     """Build a container that runs a program from the etcd image on the member's volume, with the member's limits."""
-    etcd = etcd_container(desired)
+    etcd = etcd_container(applied)
     fields = _container_fields(etcd, etcd["resources"].get("limits"))
     return helper_container(name, etcd["image"], command, imagePullPolicy=etcd["imagePullPolicy"], **fields)
 
@@ -113,7 +113,7 @@ def _container_fields(etcd: Manifest, limits: Manifest | None) -> Manifest:
     }
 
 
-def log_reader(desired: DesiredCluster, image: str, directory: str) -> Manifest:
+def log_reader(applied: AppliedCluster, image: str, directory: str) -> Manifest:
     """Build a container that reports the last log entry in a data directory."""
-    arguments = ["read-log", desired.names.data_directory(directory)]
-    return volume_agent_container(desired, LOG_READER_CONTAINER, image, arguments)
+    arguments = ["read-log", applied.names.data_directory(directory)]
+    return volume_agent_container(applied, LOG_READER_CONTAINER, image, arguments)

@@ -61,7 +61,7 @@ def describe_nospace_alarm(state: ClusterState) -> str | None:
 
 def quota_usage_warning(state: ClusterState) -> str | None:
     """Return a warning that the quota is almost used up, or `None` if there is enough space."""
-    threshold_bytes = NEAR_QUOTA_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes
+    threshold_bytes = NEAR_QUOTA_FRACTION * state.applied.spec.options.quota_backend_bytes.bytes
     names = [name for name, report in member_reports(state) if report.db_size > threshold_bytes]
     if not names:
         return None
@@ -79,4 +79,4 @@ def _nospace_alarms(state: ClusterState) -> list[Alarm]:
 
 
 def _describe_quota(state: ClusterState) -> str:
-    return f"its quota of {state.desired.spec.options.quota_backend_bytes}"
+    return f"its quota of {state.applied.spec.options.quota_backend_bytes}"

@@ -20,8 +20,8 @@ from etcd_operator.controllers.cluster.operations.defragmentation import trigger
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import has_nospace_alarm
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, check_need, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests, move_leader
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import claim_capacity
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_capacity
 from etcd_operator.controllers.cluster.state.members import MemberState, defragmenting_member
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.volumes import old_data
@@ -223,7 +223,7 @@ def _space_blocker(state: ClusterState, member: MemberState) -> str | None:
     report, claim = member.report, member.claim
     if report is None:
         return None
-    capacity = (claim_capacity(claim) if claim else None) or state.desired.spec.storage.size
+    capacity = (claim_capacity(claim) if claim else None) or state.applied.spec.storage.size
     directories = 1 + (len(old_data(claim.annotations)) if claim else 0)
     if directories * (report.db_size + WAL_BYTES) + report.db_size_in_use <= capacity.bytes:
         return None

@@ -19,8 +19,8 @@ from enum import IntEnum
 
 from etcd_operator.api.cluster.defragmentation import MAX_REQUEST_CHARACTERS, DefragmentationStatus, Trigger
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.state.applied.window import opening_time
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.window import opening_time
 from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION, AlarmKind, MemberReport
 from etcd_operator.core.kube.names import DEFRAGMENT
 from etcd_operator.core.kube.timestamps import timestamp
@@ -54,7 +54,7 @@ def _urgency(state: ClusterState, report: MemberReport) -> Urgency:
     spec = state.observed.cluster.spec
     if not spec.defragments_automatically:
         return Urgency.NONE
-    quota_bytes = state.desired.spec.options.quota_backend_bytes.bytes
+    quota_bytes = state.applied.spec.options.quota_backend_bytes.bytes
     size, unused = report.db_size, _unused_bytes(report)
     if size > NEAR_QUOTA_FRACTION * quota_bytes and unused >= MIN_GAIN_FRACTION * quota_bytes:
         return Urgency.ALMOST_FULL if size > FULL_QUOTA_FRACTION * quota_bytes else Urgency.NEAR_QUOTA
@@ -115,7 +115,7 @@ def _members_with_unused_space(state: ClusterState) -> tuple[str, ...]:
 
 def is_compact(state: ClusterState, report: MemberReport) -> bool:
     """Whether the file has too little unused space to be worth a defragmentation."""
-    quota_bytes = state.desired.spec.options.quota_backend_bytes.bytes
+    quota_bytes = state.applied.spec.options.quota_backend_bytes.bytes
     return _unused_bytes(report) < MIN_GAIN_FRACTION * min(report.db_size, quota_bytes)
 
 
@@ -161,7 +161,7 @@ def has_nospace_alarm(state: ClusterState) -> bool:
 
 def has_room(state: ClusterState, size_bytes: int) -> bool:
     """Whether a database of this size is far enough below the quota that a NOSPACE alarm would not soon return."""
-    return size_bytes <= FULL_QUOTA_FRACTION * state.desired.spec.options.quota_backend_bytes.bytes
+    return size_bytes <= FULL_QUOTA_FRACTION * state.applied.spec.options.quota_backend_bytes.bytes
 
 
 def members_with_reclaimable_space(state: ClusterState) -> tuple[str, ...]:

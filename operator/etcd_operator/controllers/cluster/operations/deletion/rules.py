@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     SetOwners,
     Step,
 )
-from etcd_operator.controllers.cluster.resources.desired import owned_object, owner_reference
+from etcd_operator.controllers.cluster.resources.applied import owned_object, owner_reference
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.deletion import (
     FOREGROUND_FINALIZER,
@@ -59,11 +59,11 @@ def sync_finalizer(state: ClusterState) -> Plan | None:
 
 
 def create_orphan_marker(state: ClusterState) -> Plan | None:
-    observed, desired = state.observed, state.desired
+    observed, applied = state.observed, state.applied
     live = observed.objects.config_maps.get(observed.names.orphan_marker)
-    if not _needs_protection(observed) or (live and is_marker_of(live, desired.uid)):
+    if not _needs_protection(observed) or (live and is_marker_of(live, applied.uid)):
         return None
-    marker = owned_object(desired, "ConfigMap", observed.names.orphan_marker, data={MARKER_UID_KEY: desired.uid})
+    marker = owned_object(applied, "ConfigMap", observed.names.orphan_marker, data={MARKER_UID_KEY: applied.uid})
     if is_orphaned(observed):
         del marker["metadata"]["ownerReferences"]
     return Plan.of(Apply.of(marker, _IN_USE_REASON))
@@ -76,7 +76,7 @@ def protect_objects(state: ClusterState) -> Plan | None:
         return None
     in_use = _in_use_config_map(observed)
     if in_use is None:
-        manifest = owned_object(state.desired, "ConfigMap", observed.names.in_use, data={"note": _IN_USE_NOTE})
+        manifest = owned_object(state.applied, "ConfigMap", observed.names.in_use, data={"note": _IN_USE_NOTE})
         del manifest["metadata"]["ownerReferences"]
         return Plan.of(Apply.of(manifest, _IN_USE_REASON))
     if in_use.is_terminating:

@@ -1,13 +1,13 @@
-"""Enables and cancels etcd's downgrade mode. The rolling restart does the rest. See `state.desired.downgrade`."""
+"""Enables and cancels etcd's downgrade mode. The rolling restart does the rest. See `state.applied.downgrade`."""
 
 from etcd_operator.controllers.cluster.operations.common.steps import CancelDowngrade, EnableDowngrade, Plan
 from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import (
     member_for_requests,
 )
+from etcd_operator.controllers.cluster.state.applied.downgrade import has_downgraded_member, requested_downgrade
+from etcd_operator.controllers.cluster.state.applied.upgrade import is_storage_version_current
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member, requested_downgrade
-from etcd_operator.controllers.cluster.state.desired.upgrade import is_storage_version_current
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.problem import sentences
 
@@ -22,7 +22,7 @@ def enable_downgrade(state: ClusterState) -> Plan | None:
     if version is None or _enabled_version(state) or find_blocker(state, Action.ENABLE_DOWNGRADE):
         return None
     via_member = member_for_requests(state)
-    if via_member is None or not is_storage_version_current(state.observed, state.desired):
+    if via_member is None or not is_storage_version_current(state.observed, state.applied):
         return None
     reason = f"spec.version is {version}, and spec.allowDowngradeTo permits it."
     name = via_member.name
@@ -44,16 +44,16 @@ def cancel_downgrade(state: ClusterState) -> Plan | None:
 
 
 def _cancellation_reason(state: ClusterState, enabled_version: str) -> str | None:
-    desired = state.desired
+    applied = state.applied
     # During a downgrade, a joining member of either version exits (allowedVersionRange in
     # server/etcdserver/cluster_util.go; observed on 3.5 to 3.7).
-    if joining := [member for member in desired.members if desired.member_record(member).joining]:
+    if joining := [member for member in applied.members if applied.member_record(member).joining]:
         return f"Member {joining[0]} cannot join during a downgrade. A requested downgrade resumes after the join."
-    if enabled_version == minor(desired.spec.version):
+    if enabled_version == minor(applied.spec.version):
         return None  # The downgrade is complete, and etcd disables it within seconds.
-    if requested_downgrade(state.observed, desired):
+    if requested_downgrade(state.observed, applied):
         return None
-    if has_downgraded_member(desired):
+    if has_downgraded_member(applied):
         return None  # A member that is about to start with the older version needs the lower cluster version.
     return f"The spec does not request a downgrade to {enabled_version}."
 
@@ -66,8 +66,8 @@ def _enabled_version(state: ClusterState) -> str | None:
 
 def _awaited_version(state: ClusterState) -> str | None:
     """Return the version of a valid downgrade whose rolling restart waits for etcd, or `None` if there is none."""
-    desired = state.desired
-    return requested_downgrade(state.observed, desired) if desired.target_hash == desired.template_hash else None
+    applied = state.applied
+    return requested_downgrade(state.observed, applied) if applied.target_hash == applied.template_hash else None
 
 
 def describe_downgrade_preparation(state: ClusterState) -> str | None:
@@ -76,6 +76,6 @@ def describe_downgrade_preparation(state: ClusterState) -> str | None:
     if version is None:
         return None
     migration = f"The members restart after etcd has migrated the storage of all members to {minor(version)}."
-    summary = f"Preparing the downgrade from {state.desired.spec.version} to {version}."
+    summary = f"Preparing the downgrade from {state.applied.spec.version} to {version}."
     blocker = find_blocker(state, Action.ENABLE_DOWNGRADE)
     return sentences(summary, blocker.message if blocker else migration)

@@ -122,7 +122,7 @@ def _is_legacy_anonymous_alarm(state: ClusterState) -> bool:
     """
     return (
         _alarmed_member_ids(state) == {0}
-        and minor_number(state.desired.oldest_version) <= LAST_MINOR_WITH_ANONYMOUS_ALARM
+        and minor_number(state.applied.oldest_version) <= LAST_MINOR_WITH_ANONYMOUS_ALARM
     )
 
 

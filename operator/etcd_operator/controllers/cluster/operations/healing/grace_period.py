@@ -55,7 +55,7 @@ class UnhealthyPeriod:
 def unhealthy_period(state: ClusterState, member: MemberState) -> UnhealthyPeriod | None:
     """Return the member's updated timer, or `None` if it is healthy or no remediation applies."""
     grace_period, now = state.observed.cluster.spec.healing.grace_period, state.observed.at
-    if grace_period is None or member.healthy or member.list_entry is None or not state.desired.bootstrapped:
+    if grace_period is None or member.healthy or member.list_entry is None or not state.applied.bootstrapped:
         return None
     if member is state.membership.leader:
         return None  # The other members follow it, even if the operator cannot reach it.
@@ -126,12 +126,12 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     if member.maintenance and not member.healthy:
         if state.observed.at - member.maintenance.started_at < MAX_MAINTENANCE:
             return None
-        return Remediation.REPLACE if state.desired.in_memory else Remediation.RESTART
+        return Remediation.REPLACE if state.applied.in_memory else Remediation.RESTART
     if member.role == "Learner" or member.pod is None:
         return None
     if member.pod.is_terminating and member.name in state.observed.placements:
         return None  # The node is available, so the pod terminates eventually.
-    if is_unready_after_update(state, member) and not state.desired.in_memory:
+    if is_unready_after_update(state, member) and not state.applied.in_memory:
         hangs = member.problem is None and member.pod.container("etcd").started and not member.pod.is_terminating
         return Remediation.RESTART if hangs and not _is_catching_up(state, member) else None
     replaceable = member.pod.node and (member.problem is None or member.problem.reason in REPLACEABLE_REASONS)

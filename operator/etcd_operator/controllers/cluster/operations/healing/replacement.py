@@ -66,7 +66,7 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
             continue
         if _has_just_started(state, member) or not state.membership.has_quorum_without(member):
             continue
-        desired, grace_period = state.desired, state.observed.cluster.spec.healing.replace_after
+        applied, grace_period = state.applied, state.observed.cluster.spec.healing.replace_after
         if member.is_in_maintenance:
             reason = f"{member.unhealthy_message} That has taken too long, and the restart aborts it."
         else:
@@ -74,12 +74,12 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
                 f"Member {member.name} has not recovered from its restart within spec.healing.replaceAfter "
                 f"({grace_period}). {member.unhealthy_message}"
             )
-        template_hash = desired.hash_of(member.name)
-        if desired.stateful_set_hash != template_hash:
-            if template_hash != desired.target_hash or desired.member_record(member.name).is_outdated_pod(member.pod):
+        template_hash = applied.hash_of(member.name)
+        if applied.stateful_set_hash != template_hash:
+            if template_hash != applied.target_hash or applied.member_record(member.name).is_outdated_pod(member.pod):
                 # The StatefulSet's pod template is set for another member, which has no pod. Other rules handle that.
                 continue
-            return update_member_config(desired, member, reason)
+            return update_member_config(applied, member, reason)
         return Plan.of(Delete.of(member.pod, reason))
     return None
 
@@ -178,7 +178,7 @@ def delete_abandoned_claims(state: ClusterState) -> Plan | None:
     If the node has recovered in the meantime, the new member starts there in a new data directory.
     """
     # Wait for the new member's configuration file. A pod created earlier would read the old one.
-    joining = [name for name in desired_member_names(state) if state.desired.member_record(name).joining]
+    joining = [name for name in desired_member_names(state) if state.applied.member_record(name).joining]
     return _plan_claim_deletions(
         state, (name for name in joining if _read_abandoned_mark(state, name)[0]), UNAVAILABLE_NODE_STATES
     )
@@ -189,9 +189,9 @@ def reschedule_initial_members(state: ClusterState) -> Plan | None:
 
     If etcd then treats the member's new, empty directory as data loss, `operations.bootstrap` restarts the bootstrap.
     """
-    if state.desired.bootstrapped:
+    if state.applied.bootstrapped:
         return None
-    return _plan_claim_deletions(state, state.desired.members, (NodeAvailability.GONE,))
+    return _plan_claim_deletions(state, state.applied.members, (NodeAvailability.GONE,))
 
 
 def _plan_claim_deletions(
@@ -245,7 +245,7 @@ def _was_removed(state: ClusterState, member: MemberState) -> bool:
     if _read_abandoned_mark(state, member.name)[1] == member.pod.uid:
         return True
     had_guard = bool(member.pod.annotations.get(n.BOOTSTRAP_GUARD))
-    return had_guard and state.desired.member_record(member.name).joining
+    return had_guard and state.applied.member_record(member.name).joining
 
 
 def _is_pod_stuck(state: ClusterState, member: MemberState) -> bool:

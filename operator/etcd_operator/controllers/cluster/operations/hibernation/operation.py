@@ -34,13 +34,13 @@ def _reports(state: ClusterState) -> Iterator[Report]:
         yield report
         if not blocker.transient and migration_fences(state):
             yield replace(report, kind=ReportKind.FAILED)  # The operation that it waits for cannot continue either.
-    if state.desired.is_shut_down:
+    if state.applied.is_shut_down:
         yield _report_shutdown(state)
         yield from _report_problems(state)
         for member in state.membership.members:
             if member.pod is None:
                 yield Report(ReportKind.MEMBER_STATE, Reason.HIBERNATED, "", member=member.name)
-    elif state.desired.hibernation is not None:
+    elif state.applied.hibernation is not None:
         yield Report(ReportKind.OUTAGE, Reason.RESUMING, "The members are starting after hibernation.", transient=True)
 
 
@@ -48,7 +48,7 @@ def _report_shutdown(state: ClusterState) -> Report:
     if shutdown := _describe_shutdown(state):
         message = f"The cluster is stopping for hibernation. {shutdown}"
         return Report(ReportKind.OUTAGE, Reason.HIBERNATING, message, transient=True)
-    data = "The volumes keep the data." if state.desired.bootstrapped else "It has not been bootstrapped yet."
+    data = "The volumes keep the data." if state.applied.bootstrapped else "It has not been bootstrapped yet."
     spec = state.observed.cluster.spec
     advice = "To resume, set spec.hibernation to Disabled" + (" and spec.paused to false." if spec.paused else ".")
     return Report(ReportKind.OUTAGE, Reason.HIBERNATED, f"The cluster is hibernated. {data} {advice}")
@@ -73,7 +73,7 @@ def _pods(state: ClusterState) -> list[Pod]:
 
 
 def _describe_shutdown(state: ClusterState) -> str | None:
-    names, objects = state.desired.names, state.observed.objects
+    names, objects = state.applied.names, state.observed.objects
     if objects.replicas(names) or names.proxy in objects.deployments:
         return "Waiting for the operator to scale down the members and the proxies."
     return describe_pending_shutdown(state, _pods(state)[:1])
@@ -81,13 +81,13 @@ def _describe_shutdown(state: ClusterState) -> str | None:
 
 def _status_fields(state: ClusterState) -> dict[str, object]:
     fields: dict[str, object] = {"resumed_at": _resumed_at(state)}
-    if state.desired.is_shut_down:
+    if state.applied.is_shut_down:
         fields["pending_changes"] = _changes_after_resume(state)
     return fields
 
 
 def _resumed_at(state: ClusterState) -> datetime | None:
-    if state.desired.hibernation is not None and state.membership.quorum is not Quorum.HEALTHY:
+    if state.applied.hibernation is not None and state.membership.quorum is not Quorum.HEALTHY:
         return None
     previous = state.observed.cluster.status
     return state.observed.at if previous.is_down_for_hibernation else previous.resumed_at
@@ -95,7 +95,7 @@ def _resumed_at(state: ClusterState) -> datetime | None:
 
 def _changes_after_resume(state: ClusterState) -> tuple[str, ...]:
     paths = set(state.pending)
-    if state.observed.cluster.spec.members != len(state.desired.members):
+    if state.observed.cluster.spec.members != len(state.applied.members):
         paths.add("spec.members")
     if state.is_active(OperationName.EXPANSION):
         paths.add("spec.storage.size")
@@ -104,7 +104,7 @@ def _changes_after_resume(state: ClusterState) -> tuple[str, ...]:
 
 HIBERNATION = Operation(
     name=OperationName.HIBERNATION,
-    is_active=lambda state: state.desired.hibernation is not None,
+    is_active=lambda state: state.applied.hibernation is not None,
     reports=_reports,
     status_fields=_status_fields,
 )

@@ -6,7 +6,7 @@ Each state is recorded on the ConfigMap and the StatefulSet before its work begi
   Certificates are therefore still renewed. Once this state is recorded, `hibernation_blocker` is not checked again.
 - Resuming: The members start with the spec that they had. A member is not replaced for being slow, and a missing quorum
   is not reported as lost yet. The state ends when the members are healthy, or at the latest after
-  `state.desired.cluster.RESUME_GRACE_PERIOD`.
+  `state.applied.cluster.RESUME_GRACE_PERIOD`.
 
 Hibernation sends no request to etcd. For the members, it is the same as a restart of all pods.
 """
@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.shutdown import (
-    record_desired_state,
+    record_applied_state,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, Need, OperationName, find_blocker
@@ -44,13 +44,13 @@ def hibernate(state: ClusterState) -> Plan | None:
 
 def resume(state: ClusterState) -> Plan | None:
     """Advance a resume: enter the state Resuming, start its grace period, or leave the state early."""
-    record, observed = state.desired.hibernation, state.observed
+    record, observed = state.applied.hibernation, state.observed
     if record is None:
         return None
     if record.phase == "Hibernated":
         if observed.cluster.spec.hibernation != "Disabled":
             return None
-        resuming = Hibernation(phase="Resuming") if state.desired.bootstrapped else None
+        resuming = Hibernation(phase="Resuming") if state.applied.bootstrapped else None
         return _record(state, resuming, "Starting the members because spec.hibernation is Disabled.")
     if state.membership.confirmed and not state.membership.unhealthy:
         return _record(state, None, "The members have resumed.")
@@ -63,11 +63,11 @@ def resume(state: ClusterState) -> Plan | None:
 
 
 def _record(state: ClusterState, hibernation: Hibernation | None, reason: str) -> Plan:
-    return record_desired_state(replace(state.desired, hibernation=hibernation), reason)
+    return record_applied_state(replace(state.applied, hibernation=hibernation), reason)
 
 
 def _is_requested(state: ClusterState) -> bool:
-    return state.observed.cluster.spec.hibernation != "Disabled" and not state.desired.is_shut_down
+    return state.observed.cluster.spec.hibernation != "Disabled" and not state.applied.is_shut_down
 
 
 def hibernation_blocker(state: ClusterState) -> Problem | None:
@@ -115,8 +115,8 @@ def _describe_wait(blocker: Blocker) -> str:
 
 
 def _members_of_halted_rollout(state: ClusterState) -> tuple[str, ...]:
-    desired = state.desired
-    return tuple(member for member in desired.members if desired.hash_of(member) != desired.template_hash)
+    applied = state.applied
+    return tuple(member for member in applied.members if applied.hash_of(member) != applied.template_hash)
 
 
 def _blocked(*messages: str) -> Problem:
@@ -129,7 +129,7 @@ def _pending(*messages: str) -> Problem:
 
 def _describe_data_risk(state: ClusterState) -> str | None:
     """Describe why the members would lose data, or might not start again, if their pods were deleted."""
-    if state.desired.in_memory:
+    if state.applied.in_memory:
         return "Its data is in memory and would be lost. Set spec.hibernation to Disabled."
     if state.preflight_problem is not None:
         return f"First resolve the {state.preflight_problem.reason} problem, which the Degraded condition describes."
@@ -141,7 +141,7 @@ def _describe_data_risk(state: ClusterState) -> str | None:
 
 def describe_lost_volumes(state: ClusterState) -> list[str]:
     """Describe each voter that is proven to have no data."""
-    voters = state.membership.voters if state.desired.bootstrapped else ()
+    voters = state.membership.voters if state.applied.bootstrapped else ()
     return [
         f"Member {voter.name} has no data. {cause}" for voter in voters if (cause := missing_data_reason(state, voter))
     ]

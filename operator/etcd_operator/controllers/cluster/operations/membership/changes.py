@@ -25,8 +25,8 @@ from etcd_operator.controllers.cluster.operations.membership.data_loss import (
     irreplaceable_members,
     memory_loss_reason,
 )
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import is_undersized
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import is_undersized
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.etcd.model import hex_id
@@ -51,7 +51,7 @@ UNREACHABLE_PEERS_TIMEOUT = timedelta(seconds=30)
 
 
 def desired_member_names(state: ClusterState) -> tuple[str, ...]:
-    return state.desired.names.members(state.observed.cluster.spec.members)
+    return state.applied.names.members(state.observed.cluster.spec.members)
 
 
 def missing_members(state: ClusterState) -> tuple[str, ...]:
@@ -68,7 +68,7 @@ def surplus_members(state: ClusterState) -> tuple[MemberState, ...]:
 
 def is_changing_membership(state: ClusterState) -> bool:
     """Whether a member has yet to be added, promoted or removed. False if etcd's member list is unknown."""
-    if not state.desired.bootstrapped or state.membership.list is None:
+    if not state.applied.bootstrapped or state.membership.list is None:
         return False
     return bool(missing_members(state) or state.membership.learners or surplus_members(state))
 
@@ -79,7 +79,7 @@ def member_for_requests(state: ClusterState) -> MemberState | None:
     The result is also `None` shortly after etcd rejected a change, so that other rules can run.
     """
     members = state.membership
-    if not state.desired.bootstrapped or not members.confirmed or members.list is None:
+    if not state.applied.bootstrapped or not members.confirmed or members.list is None:
         return None
     if state.observed.etcd_request_pause or _has_bootstrap_configuration(state):
         return None
@@ -91,7 +91,7 @@ def _has_bootstrap_configuration(state: ClusterState) -> bool:
 
     No member may be replaced yet, because the replacement would start with the old member ID.
     """
-    live = state.observed.objects.config_maps.get(state.desired.names.config_map)
+    live = state.observed.objects.config_maps.get(state.applied.names.config_map)
     return live is not None and n.CLUSTER_RECORD in live.annotations and n.CLUSTER_ID not in live.annotations
 
 
@@ -118,7 +118,7 @@ def describe_retained_data(state: ClusterState, member: MemberState) -> str:
     if is_undersized(claim, state.observed.cluster.spec):
         return ""  # The volume may be replaced with a larger one.
     retention_period = state.observed.cluster.spec.healing.old_data_retention
-    directory, name = state.desired.member_record(member.name).directory_id, claim.name
+    directory, name = state.applied.member_record(member.name).directory_id, claim.name
     return f" Its old data directory {directory} stays on {name} (spec.healing.oldDataRetention: {retention_period})."
 
 
@@ -164,7 +164,7 @@ def remove_surplus_members(state: ClusterState) -> Plan | None:
             member.role == "Voter",
             member.healthy,
             member is leader,
-            -(state.desired.names.ordinal(member.name) or 0),
+            -(state.applied.names.ordinal(member.name) or 0),
         ),
     )
     reason = f"The cluster is scaling down because spec.members is {state.observed.cluster.spec.members}."
@@ -228,7 +228,7 @@ def add_missing_members(state: ClusterState) -> Plan | None:
         return None
     if any(_is_joining(state, member) and not member.cannot_start for member in state.membership.members):
         return None
-    if minor_number(state.desired.oldest_version) < MULTIPLE_LEARNERS_VERSION and state.membership.learners:
+    if minor_number(state.applied.oldest_version) < MULTIPLE_LEARNERS_VERSION and state.membership.learners:
         return None
     if _waits_for_restart(state) or _unmanaged_members(state) or members_with_stale_list(state):
         return None
@@ -236,7 +236,7 @@ def add_missing_members(state: ClusterState) -> Plan | None:
     reason = f"The cluster needs {name} because spec.members is {state.observed.cluster.spec.members}."
     step = AddMember(
         member=name,
-        peer_url=state.desired.peer_url(name),
+        peer_url=state.applied.peer_url(name),
         via_member=via_member.name,
         reason=reason,
         cancel_downgrade_first=_omits_downgrade_status(via_member),
@@ -337,18 +337,18 @@ def _waits_for_restart(state: ClusterState) -> bool:
 
 def _is_restart_in_progress(state: ClusterState) -> bool:
     """Whether a rolling restart is unfinished. A member that joined now would run the previous spec."""
-    desired, pods = state.desired, state.observed.objects.pods
+    applied, pods = state.applied, state.observed.objects.pods
     if irreplaceable_members(state):
         return False  # The restart is waiting for other members to join.
-    return desired.is_rolling_out or any(
-        desired.hash_of(member) != desired.template_hash
-        or desired.member_record(member).is_outdated_pod(pods.get(member))
-        for member in desired.members
+    return applied.is_rolling_out or any(
+        applied.hash_of(member) != applied.template_hash
+        or applied.member_record(member).is_outdated_pod(pods.get(member))
+        for member in applied.members
     )
 
 
 def _is_joining(state: ClusterState, member: MemberState) -> bool:
-    return state.desired.member_record(member.name).joining
+    return state.applied.member_record(member.name).joining
 
 
 def restart_stale_joining_pods(state: ClusterState) -> Plan | None:
@@ -406,7 +406,7 @@ def describe_membership_change(state: ClusterState) -> str | None:
     if missing_members(state) and lacks_voters_to_add_member(state):
         parts.append("Waiting until more voters are healthy.")
     elif missing_members(state) and _waits_for_restart(state):
-        suffix = "" if state.desired.target_hash else " The restart continues when the spec is corrected."
+        suffix = "" if state.applied.target_hash else " The restart continues when the spec is corrected."
         parts.append(f"Waiting until the members have restarted.{suffix}")
     elif missing_members(state) and (unmanaged := _unmanaged_members(state)):
         parts.append(f"Waiting for the removal of {', '.join(unmanaged)}, which the operator did not add to etcd.")

@@ -21,8 +21,8 @@ DATA_LOSS_REASONS = {Reason.DATA_MISSING, Reason.DATA_CORRUPT}
 
 def memory_loss_reason(state: ClusterState, member: MemberState) -> str | None:
     """Return why the member's in-memory data is lost or certain to be lost, or `None` if it may still exist."""
-    pod_uid, pod = state.desired.member_record(member.name).pod, member.pod
-    if not state.desired.in_memory or not pod_uid:
+    pod_uid, pod = state.applied.member_record(member.name).pod, member.pod
+    if not state.applied.in_memory or not pod_uid:
         return None
     if pod is None or pod.uid != pod_uid:
         return "Its data was in the memory of a pod that no longer exists."
@@ -33,7 +33,7 @@ def memory_loss_reason(state: ClusterState, member: MemberState) -> str | None:
 
 def has_bootstrap_guard(state: ClusterState, member: MemberState) -> bool:
     """Whether the pod is marked as having the bootstrap guard of this member."""
-    marker = state.desired.bootstrap_guard_marker(member.name)
+    marker = state.applied.bootstrap_guard_marker(member.name)
     return bool(marker) and annotations_of(member.pod).get(BOOTSTRAP_GUARD) == marker
 
 
@@ -50,7 +50,7 @@ def bootstrap_guard_error(state: ClusterState, member: MemberState) -> str | Non
 
 def members_without_data(state: ClusterState) -> tuple[MemberState, ...]:
     """Return the voters that lost their in-memory data."""
-    if not state.desired.in_memory:
+    if not state.applied.in_memory:
         return ()
     return tuple(
         voter
@@ -95,7 +95,7 @@ def irreplaceable_members(state: ClusterState) -> tuple[MemberState, ...]:
 
 def describe_data_at_risk(state: ClusterState) -> str | None:
     """Describe the data that will be lost when a pod terminates, and how to save it. `None` if no data is at risk."""
-    if not state.desired.bootstrapped or not irreplaceable_members(state):
+    if not state.applied.bootstrapped or not irreplaceable_members(state):
         return None
     return " ".join(
         f"PersistentVolumeClaim {deleted_claim(state, member)} was deleted, so its data is lost when pod "
@@ -111,6 +111,6 @@ def _advice_to_save_data(state: ClusterState, member: MemberState) -> str:
         return "The operator replaces the member as soon as that is safe for the quorum."
     if member.report is not None:
         return "Save the data with an EtcdBackup first. Then delete the pod and create an EtcdRestore."
-    claim = state.observed.objects.claims[state.desired.names.claim(member.name)]
+    claim = state.observed.objects.claims[state.applied.names.claim(member.name)]
     volume = claim.volume_name
     return f"To keep the data, first set persistentVolumeReclaimPolicy of PersistentVolume {volume} to Retain."

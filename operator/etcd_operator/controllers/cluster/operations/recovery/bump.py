@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
     correct_config_map,
     correct_stateful_set,
     describe_stopping_pod,
-    record_desired_state,
+    record_applied_state,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
@@ -26,7 +26,7 @@ from etcd_operator.controllers.cluster.operations.recovery.preconditions import 
 from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import bump_pod
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import record_new_cluster_id
 from etcd_operator.controllers.cluster.operations.storage.retention import reserve_directory
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
@@ -42,7 +42,7 @@ RETRY_INTERVAL = timedelta(seconds=30)
 
 def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
     """Record the directory for the copy and the size of the bump, once the source member is the only member."""
-    restored = state.desired.restored
+    restored = state.applied.restored
     source_revision = recovery.revision or (restored.revision if restored else 0)
     bumping = replace(
         recovery,
@@ -50,16 +50,16 @@ def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
         directory_id=state.observed.fresh_directory_id,
         revision_bump=bump_for(state, source_revision),
     )
-    return record_desired_state(
-        replace(state.desired, recovery=bumping), f"Member {recovery.member} now works as a one-member cluster."
+    return record_applied_state(
+        replace(state.applied, recovery=bumping), f"Member {recovery.member} now works as a one-member cluster."
     )
 
 
 def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
     """Copy the member's data with a higher revision, then switch the member to the copy."""
-    desired = state.desired
+    applied = state.applied
     if state.observed.cluster.spec.recovery.skip_revision_bump:
-        return _finish(desired, replace(recovery, directory_id="", revision_bump=0))
+        return _finish(applied, replace(recovery, directory_id="", revision_bump=0))
     reason = "The members stay stopped until the revision is bumped."
     if steps := (*correct_config_map(state, reason), *correct_stateful_set(state, reason)):
         return Plan(steps=steps)
@@ -74,20 +74,20 @@ def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
     if reserved := reserve_directory(claim.annotations, recovery.directory_id):
         reason = "Reserving a directory for a copy of the member's data."
         return Plan.of(Annotate.of(claim, reason, annotations=reserved))
-    pod = state.observed.objects.other_pods.get(desired.names.recovery_pod(recovery.member))
+    pod = state.observed.objects.other_pods.get(applied.names.recovery_pod(recovery.member))
     return _create_pod(state, recovery) if pod is None else _follow_pod(state, recovery, pod)
 
 
 def complete_switch(state: ClusterState, recovery: Recovery) -> Plan:
     """Let the member start once all records have the new cluster ID."""
     pending = record_new_cluster_id(state, f"Recovering quorum from {recovery.member}.")
-    return pending or _finish(state.desired, recovery)
+    return pending or _finish(state.applied, recovery)
 
 
 def _create_pod(state: ClusterState, recovery: Recovery) -> Plan:
     if not state.observed.agent_image:
         return Plan(waiting=f"{_describe_stage(recovery)} {NO_AGENT_IMAGE_MESSAGE}")
-    manifest = bump_pod(state.desired, recovery, state.observed.agent_image)
+    manifest = bump_pod(state.applied, recovery, state.observed.agent_image)
     reason = f"Bumping the revision of {recovery.member} by {recovery.revision_bump} to invalidate client caches."
     return Plan.of(Apply.of(manifest, reason))
 
@@ -98,7 +98,7 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
     if task_of(pod, Purpose.RECOVERY) != recovery.directory_id:
         return Plan.of(Delete.of(pod, "The pod has completed its stage of the recovery."))
     if isinstance(helper_status(pod), Succeeded):
-        return record_desired_state(
+        return record_applied_state(
             _cluster_after_bump(state, recovery), f"Switching {recovery.member} to the data with the higher revision."
         )
     problem = diagnose_helper_pod(state, recovery.member, pod)
@@ -114,29 +114,29 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
     return Plan(waiting=message)
 
 
-def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> DesiredCluster:
+def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> AppliedCluster:
     """Return the one-member cluster that etcdutl created in the new directory."""
-    desired = replace(state.desired, bootstrap_id=recovery.directory_id, members=(recovery.member,))
-    member_id = desired.initial_member_id(recovery.member)
-    member = replace(desired.member_record(recovery.member), directory_id=recovery.directory_id, member_id=member_id)
+    applied = replace(state.applied, bootstrap_id=recovery.directory_id, members=(recovery.member,))
+    member_id = applied.initial_member_id(recovery.member)
+    member = replace(applied.member_record(recovery.member), directory_id=recovery.directory_id, member_id=member_id)
     return replace(
-        desired,
+        applied,
         member_records={recovery.member: member},
-        cluster_id=desired.initial_cluster_id,
+        cluster_id=applied.initial_cluster_id,
         recorded_at=timestamp(state.observed.at),
         log_version="",
         log_index=0,
         recovery=replace(recovery, phase="Switching"),
         restore=None,  # A pending restore starts over, because its revision bump is now too small.
-        restore_history=desired.restore_history | {state.desired.cluster_id + REPLACED_SUFFIX},
+        restore_history=applied.restore_history | {state.applied.cluster_id + REPLACED_SUFFIX},
     )
 
 
-def _finish(desired: DesiredCluster, recovery: Recovery) -> Plan:
+def _finish(applied: AppliedCluster, recovery: Recovery) -> Plan:
     reason = f"Member {recovery.member} is now the only member. The others will be added as new members."
     if not recovery.revision_bump:
         reason += " The revision was not bumped, so restart all kube-apiservers that use this cluster."
-    return record_desired_state(replace(desired, recovery=replace(recovery, phase="Completed")), reason)
+    return record_applied_state(replace(applied, recovery=replace(recovery, phase="Completed")), reason)
 
 
 def _describe_stage(recovery: Recovery) -> str:

@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
     describe_pending_shutdown,
     describe_stopping_pod,
     pods_using_member_volumes,
-    record_desired_state,
+    record_applied_state,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.recovery.bump import begin_bump, bump_revision, complete_switch
@@ -55,7 +55,7 @@ from etcd_operator.core.kube.views import Pod, annotations_of
 
 def recover_quorum(state: ClusterState) -> Plan | None:
     """Return the next step of a requested or active quorum recovery. No later rule runs during a recovery."""
-    recovery = state.desired.recovery
+    recovery = state.applied.recovery
     if recovery is None or not recovery.active:
         return _clean_up_pods(state) or _begin(state)
     if recovery.phase == "Switching":
@@ -73,8 +73,8 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
     """Return why the request in spec.recovery is rejected, or `None` if it is accepted or there is none."""
     source = state.observed.cluster.spec.recovery.force_from
     loss = unresolved_quorum_loss(state)
-    recovery = state.desired.recovery
-    if not source or loss is None or not state.desired.bootstrapped:
+    recovery = state.applied.recovery
+    if not source or loss is None or not state.applied.bootstrapped:
         return None
     if recovery is not None and recovery.active:
         return None if _matches_request(state, recovery) else _source_change_problem(state, recovery, source)
@@ -99,7 +99,7 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
 def describe_ignored_force_from(state: ClusterState) -> str | None:
     """Return a message if forceFrom is set but ignored because the quorum is healthy, otherwise `None`."""
     source = state.observed.cluster.spec.recovery.force_from
-    if not source or state.membership.quorum is not Quorum.HEALTHY or state.desired.is_recovering:
+    if not source or state.membership.quorum is not Quorum.HEALTHY or state.applied.is_recovering:
         return None
     return (
         f"The setting {FORCE_FROM_FIELD}: {source} has no effect while there is a quorum. "
@@ -122,7 +122,7 @@ def _begin(state: ClusterState) -> Plan | None:
     )
     impact = describe_expected_loss(state, source)
     reason = f"Stopping all members to recover quorum from {source}, as requested in {FORCE_FROM_FIELD}. {impact}"
-    return record_desired_state(replace(state.desired, recovery=recovery), reason)
+    return record_applied_state(replace(state.applied, recovery=recovery), reason)
 
 
 def _change_source(state: ClusterState, recovery: Recovery) -> Plan | None:
@@ -144,7 +144,7 @@ def _change_source(state: ClusterState, recovery: Recovery) -> Plan | None:
         f"Recovering quorum from {source} instead of {recovery.member}, because {FORCE_FROM_FIELD} changed. "
         f"{describe_expected_loss(state, source)}"
     )
-    return record_desired_state(replace(state.desired, recovery=new_recovery), reason)
+    return record_applied_state(replace(state.applied, recovery=new_recovery), reason)
 
 
 def _matches_request(state: ClusterState, recovery: Recovery) -> bool:
@@ -158,7 +158,7 @@ def _matches_request(state: ClusterState, recovery: Recovery) -> bool:
 def _source_change_problem(state: ClusterState, recovery: Recovery, source: str) -> str | None:
     """Return why an active recovery cannot switch to the requested member, or `None` if it can."""
     claim = state.observed.claim_of(source)
-    if claim is None or claim.is_terminating or claim.annotations.get(n.CLUSTER_ID) != state.desired.cluster_id:
+    if claim is None or claim.is_terminating or claim.annotations.get(n.CLUSTER_ID) != state.applied.cluster_id:
         return (
             f"The recovery from {recovery.member} continues, because {source} has no volume with this cluster's data."
         )
@@ -172,15 +172,15 @@ def _source_change_problem(state: ClusterState, recovery: Recovery, source: str)
 
 def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
     """Stop all members and wait until their pods are gone. Cancel if quorum returns or the request is withdrawn."""
-    desired = state.desired
+    applied = state.applied
     if is_recovery_canceled(state) and state.observed.cluster.status.quorum_lost is not None:
         # Every reconcile updates the status.
         return Plan(waiting="Canceling the recovery, because the quorum has returned.")
     withdrawn = "" if state.observed.cluster.spec.recovery.force_from else f"{FORCE_FROM_FIELD} was removed"
     cancel_reason = "the quorum has returned" if is_recovery_canceled(state) else withdrawn
     if cancel_reason and not recovery.irreversible:
-        return record_desired_state(
-            replace(desired, recovery=None), f"The recovery is canceled because {cancel_reason}."
+        return record_applied_state(
+            replace(applied, recovery=None), f"The recovery is canceled because {cancel_reason}."
         )
     if steps := correct_stateful_set(state, f"Stopping all members to recover quorum from {recovery.member}."):
         return Plan(steps=steps)
@@ -190,21 +190,21 @@ def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
         return Plan(steps=_delete_recovery_pods(remaining_pods), waiting=f"{_describe_stage(recovery)} {wait_reason}")
     if comparing:
         return compare_logs(state, recovery)
-    member_record = desired.member_records.get(recovery.member) or _member_record_from_claim(state, recovery.member)
+    member_record = applied.member_records.get(recovery.member) or _member_record_from_claim(state, recovery.member)
     single_member_cluster = replace(
-        desired,
+        applied,
         members=(recovery.member,),
         member_records={recovery.member: replace(member_record, joining=False)},
         recovery=replace(recovery, phase="ForcingNewCluster"),
     )
-    return record_desired_state(
+    return record_applied_state(
         single_member_cluster, f"All members have stopped. Making {recovery.member} the only member."
     )
 
 
 def _force_new_cluster(state: ClusterState, recovery: Recovery) -> Plan:
     """Mark the other volumes as removed, make the source the only member, then start the revision bump."""
-    desired, names = state.desired, state.desired.names
+    applied, names = state.applied, state.applied.names
     files = correct_config_map(state, "Writing the configuration for the quorum recovery.")
     if steps := (*files, *correct_stateful_set(state, "The members stay stopped during the quorum recovery.")):
         return Plan(steps=steps)
@@ -219,7 +219,7 @@ def _force_new_cluster(state: ClusterState, recovery: Recovery) -> Plan:
     if pod is None and not state.observed.agent_image:
         return Plan(waiting=f"{_describe_stage(recovery)} {NO_AGENT_IMAGE_MESSAGE}")
     if pod is None:
-        manifest = recovery_pod(desired, recovery, state.observed.agent_image)
+        manifest = recovery_pod(applied, recovery, state.observed.agent_image)
         reason = f"Pod {pod_name} makes {recovery.member} the only member. {describe_lost_writes(recovery)}"
         return Plan.of(Apply.of(manifest, reason))
     if pod.is_terminating or has_finished(pod):
@@ -256,7 +256,7 @@ def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...
     """Record the new membership on the claims, so that a recreated EtcdCluster never starts the old members."""
     steps = []
     for name, claim in state.observed.objects.claims.items():
-        member = state.desired.names.member_of_claim(name)
+        member = state.applied.names.member_of_claim(name)
         if member is None or claim.is_terminating:
             continue
         wanted = {n.MEMBER_STATE: MEMBER_ACTIVE, n.MEMBERS: recovery.member}
@@ -265,7 +265,7 @@ def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...
         )
         if member != recovery.member:
             record = volume_record(claim, member)
-            if record is None or record.cluster_id != state.desired.cluster_id:
+            if record is None or record.cluster_id != state.applied.cluster_id:
                 continue
             wanted = {n.MEMBER_STATE: MEMBER_REMOVED} | retain_previous_directory(
                 claim.annotations, "", state.observed.at
@@ -279,7 +279,7 @@ def _annotate_claims(state: ClusterState, recovery: Recovery) -> tuple[Step, ...
 def _member_record_from_claim(state: ClusterState, member: str) -> MemberRecord:
     """Read a member record from its claim. A recovery from another source removed it from the ConfigMap."""
     claim_annotations = annotations_of(state.observed.claim_of(member))
-    directory_id = claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) or state.desired.bootstrap_id
+    directory_id = claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) or state.applied.bootstrap_id
     return MemberRecord(directory_id=directory_id, member_id=claim_annotations.get(n.MEMBER_ID, ""))
 
 

@@ -11,7 +11,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 def _status(state: ClusterState) -> RecoveryStatus | None:
     """Return the status of the latest quorum recovery, or `None` if there was none."""
-    recovery = state.desired.recovery
+    recovery = state.applied.recovery
     if recovery is None:
         return None
     return RecoveryStatus(

@@ -42,13 +42,13 @@ def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
 
 
 def _is_resolved(state: ClusterState, loss: QuorumLost) -> bool:
-    recovery = state.desired.recovery
+    recovery = state.applied.recovery
     return recovery is not None and not recovery.active and recovery.quorum_lost_at == timestamp(loss.since)
 
 
 def is_recovering_quorum(state: ClusterState) -> bool:
     """Whether a quorum recovery is in progress. It lasts until the source member serves or its start times out."""
-    recovery, reported_loss = state.desired.recovery, state.observed.cluster.status.quorum_lost
+    recovery, reported_loss = state.applied.recovery, state.observed.cluster.status.quorum_lost
     if recovery is None or recovery.active:
         return recovery is not None
     if reported_loss is None or not _is_resolved(state, reported_loss) or state.membership.quorum is Quorum.HEALTHY:
@@ -65,7 +65,7 @@ def is_recovery_canceled(state: ClusterState) -> bool:
     The cancellation clears status.quorumLost before it removes the recovery record. Otherwise, forceFrom would start
     another recovery once the members have stopped.
     """
-    recovery = state.desired.recovery
+    recovery = state.applied.recovery
     if recovery is None or recovery.phase != "Stopping" or recovery.irreversible:
         return False
     return state.membership.confirmed or state.observed.cluster.status.quorum_lost is None
@@ -76,9 +76,9 @@ def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
 
     The value stays until a quorum responds. A request that predates the loss is recorded as ignored.
     """
-    reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.desired.recovery
+    reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.applied.recovery
     request = state.observed.cluster.spec.recovery
-    if not state.desired.bootstrapped or is_recovery_canceled(state):
+    if not state.applied.bootstrapped or is_recovery_canceled(state):
         return None
     if is_recovering_quorum(state) and recovery is not None:
         return reported_loss or QuorumLost(since=datetime.fromisoformat(recovery.quorum_lost_at))
@@ -124,7 +124,7 @@ def _ignore_request(loss: QuorumLost, request: RecoverySpec) -> QuorumLost:
 def quorum_loss_advice(state: ClusterState) -> str | None:
     """Return the user's options after a quorum loss and their cost, or `None` if none is known."""
     voters = state.membership.voters
-    if state.desired.in_memory:
+    if state.applied.in_memory:
         return None
     full = [voter for voter in voters if voter.is_disk_full and not deleted_claim(state, voter)]
     intact = {voter.name for voter in (*full, *survivors(state))}
@@ -194,8 +194,8 @@ def recovery_source_problem(state: ClusterState, name: str) -> str | None:
     """Return why the member cannot be the source of a recovery, or `None` if it can."""
     member = next((member for member in state.membership.members if member.name == name), None)
     if member is None:
-        return f"The cluster has no member {name}. Set {FORCE_FROM_FIELD} to one of {', '.join(state.desired.members)}."
-    if state.desired.in_memory:
+        return f"The cluster has no member {name}. Set {FORCE_FROM_FIELD} to one of {', '.join(state.applied.members)}."
+    if state.applied.in_memory:
         return f"Cannot recover from {name}, because its data is in memory and is lost when its pod stops."
     if reason := missing_data_reason(state, member):
         return f"Member {name} has no data to recover from. {reason}"

@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.common.helper_pods import (
     last_entry,
     log_read_error,
 )
-from etcd_operator.controllers.cluster.operations.common.shutdown import describe_stopping_pod, record_desired_state
+from etcd_operator.controllers.cluster.operations.common.shutdown import describe_stopping_pod, record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
     ACCEPT_DATA_LOSS_FIELD,
@@ -51,8 +51,8 @@ def reads_log(pod: Pod, recovery: Recovery) -> bool:
 
 def compare_logs(state: ClusterState, recovery: Recovery) -> Plan:
     """Read each candidate's log position, then record the source member."""
-    desired, helper_pods = state.desired, state.observed.objects.other_pods
-    pods = {member: helper_pods.get(desired.names.recovery_pod(member)) for member in recovery.candidates}
+    applied, helper_pods = state.applied, state.observed.objects.other_pods
+    pods = {member: helper_pods.get(applied.names.recovery_pod(member)) for member in recovery.candidates}
     positions = {member: last_entry(pod) or UNKNOWN_LOG_POSITION for member, pod in pods.items() if pod is not None}
     missing = {
         member: pod
@@ -68,7 +68,7 @@ def compare_logs(state: ClusterState, recovery: Recovery) -> Plan:
     else:
         selection = replace(recovery, candidates=(), member=best, requested_member=recovery.member)
         reason = f"Recovering quorum from {best}, because its log is more up to date than that of {recovery.member}."
-    return record_desired_state(replace(desired, recovery=selection), reason)
+    return record_applied_state(replace(applied, recovery=selection), reason)
 
 
 def _read_missing_logs(
@@ -94,7 +94,7 @@ def _read_missing_logs(
 def _read_log(state: ClusterState, recovery: Recovery, member: str, pod: Pod | None) -> tuple[Step, ...]:
     """Create the pod that reads a log, or delete a failed pod to retry after an eviction or a busy disk."""
     if pod is None:
-        manifest = recovery_log_pod(state.desired, recovery, member, state.observed.agent_image)
+        manifest = recovery_log_pod(state.applied, recovery, member, state.observed.agent_image)
         return (Apply.of(manifest, f"Reading the log position of {member}."),)
     if (
         (has_failed(pod) or log_read_error(pod))

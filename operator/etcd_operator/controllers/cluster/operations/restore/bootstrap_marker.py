@@ -12,12 +12,12 @@ def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
     Without earlier API servers, a restored backup needs none: it gives the data a new etcd cluster ID, and later
     records have only that one. Retained volumes keep the ID, so a backup that they took precedence over needs one.
     """
-    observed, desired = state.observed, state.desired
-    source, uses = desired.spec.bootstrap.from_, observed.api_server_uses
+    observed, applied = state.observed, state.applied
+    source, uses = applied.spec.bootstrap.from_, observed.api_server_uses
     if source is None or uses.bootstraps is None or hash_restore_request(source) in uses.bootstraps:
         return None
-    is_skipped = desired.bootstrapped and bootstrap_history_entry(source) not in desired.restore_history
-    is_switching = desired.awaits_backup and desired.restore is not None and desired.restore.phase == "Stopping"
+    is_skipped = applied.bootstrapped and bootstrap_history_entry(source) not in applied.restore_history
+    is_switching = applied.awaits_backup and applied.restore is not None and applied.restore.phase == "Stopping"
     # After consent, the records are not read.
     may_have_api_servers = bool(uses.items) or is_other_data_accepted(observed.cluster)
     if not (is_skipped or (is_switching and may_have_api_servers)):

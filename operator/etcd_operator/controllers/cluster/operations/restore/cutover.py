@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
     correct_stateful_set,
     describe_pending_shutdown,
     pods_using_member_volumes,
-    record_desired_state,
+    record_applied_state,
     record_restore,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import CheckApply, Delete, Plan, Step
@@ -25,12 +25,12 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
 )
 from etcd_operator.controllers.cluster.operations.restore.volumes import describe_cutover_blocker
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import record_new_cluster_id
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, MemberRecord, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.alarms import has_restored_alarms
+from etcd_operator.controllers.cluster.state.applied.downgrade import has_downgraded_member
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.downgrade import has_downgraded_member
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
@@ -49,11 +49,11 @@ KEYS_PER_REVISION = 128
 
 def cut_over_to_restored_data(state: ClusterState) -> Plan | None:
     """Stop all members, switch them to the staged data, and update all records. No later rule runs meanwhile."""
-    desired = state.desired
-    if desired.restored is not None and desired.restored.phase == "Switching":
-        return _start_restored_members(state, desired.restored)
-    if desired.restore is not None and desired.restore.phase == "Stopping":
-        return _stop_members(state, desired.restore)
+    applied = state.applied
+    if applied.restored is not None and applied.restored.phase == "Switching":
+        return _start_restored_members(state, applied.restored)
+    if applied.restore is not None and applied.restore.phase == "Stopping":
+        return _stop_members(state, applied.restore)
     return None
 
 
@@ -65,14 +65,14 @@ def fail_if_forbidden(state: ClusterState, restore: PendingRestore, request: Res
         return None
     failed = replace(restore, phase="Failed", since=timestamp(state.observed.at), problem=problem)
     operation = "rollback" if restore.rollback else "restore"
-    return record_restore(state.desired, failed, f"The {operation} failed. {problem}")
+    return record_restore(state.applied, failed, f"The {operation} failed. {problem}")
 
 
 def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
     """Stop the members, and switch once all pods are gone. Until then, the request can be withdrawn."""
-    desired, request = state.desired, pending_restore_request(state)
+    applied, request = state.applied, pending_restore_request(state)
     if request is None or hash_restore_request(request) != restore.request_hash:
-        return record_restore(desired, None, "The restore is canceled. The members restart with their current data.")
+        return record_restore(applied, None, "The restore is canceled. The members restart with their current data.")
     if failure := fail_if_forbidden(state, restore, request):
         return failure
     claims = [state.observed.claim_of(member) for member in restore.members]
@@ -80,7 +80,7 @@ def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
     staging = replace(restore, phase="Staging", staged_claim_uids=(), retained_directories=())
     if claim_uids != restore.staged_claim_uids:
         retry = replace(staging, directory_id=state.observed.fresh_directory_id)
-        return record_restore(desired, retry, "A staged volume was replaced. Staging the data again.")
+        return record_restore(applied, retry, "A staged volume was replaced. Staging the data again.")
     if any(task_of(pod, Purpose.RESTORE) and not pod.is_terminating for pod in pods_using_member_volumes(state)):
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
     if steps := correct_stateful_set(state, "Stopping the members to switch to the restored data."):
@@ -90,12 +90,12 @@ def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
         if node_problem and state.observed.at - since >= CUTOVER_SHUTDOWN_TIMEOUT:
             postponed = replace(staging, since=timestamp(state.observed.at))
             return record_restore(
-                desired,
+                applied,
                 postponed,
                 f"Restarting the members with their current data. {node_problem}",
             )
         return Plan(waiting=f"Stopping all members for the restore. {wait_reason}")
-    return record_desired_state(
+    return record_applied_state(
         _cluster_after_cutover(state, restore), "All members have stopped. Switching to the restored data."
     )
 
@@ -115,30 +115,30 @@ def _scale_to_zero(state: ClusterState, restore: PendingRestore, scale_steps: tu
         for pod in state.observed.objects.pods.values()
         if pod.uid in restore.pod_uids and not pod.is_terminating
     )
-    checks = [CheckApply(manifest=stateful_set(state.desired))] if deletions else []
+    checks = [CheckApply(manifest=stateful_set(state.applied))] if deletions else []
     return with_checks(state, Plan(steps=(*deletions, *scale_steps)), checks)
 
 
-def _cluster_after_cutover(state: ClusterState, restore: PendingRestore) -> DesiredCluster:
+def _cluster_after_cutover(state: ClusterState, restore: PendingRestore) -> AppliedCluster:
     """Return the restored cluster. etcdutl derived its cluster and member IDs from the names, addresses and token."""
-    desired, now = state.desired, timestamp(state.observed.at)
-    new = replace(desired, bootstrap_id=restore.directory_id, members=restore.members)
-    template_hash = _common_template_hash(desired)
+    applied, now = state.applied, timestamp(state.observed.at)
+    new = replace(applied, bootstrap_id=restore.directory_id, members=restore.members)
+    template_hash = _common_template_hash(applied)
     member_records = {
         member: MemberRecord(
             directory_id=restore.directory_id, member_id=new.initial_member_id(member), template_hash=template_hash
         )
         for member in restore.members
     }
-    spec = desired.with_spec_of(template_hash).spec
+    spec = applied.with_spec_of(template_hash).spec
     restored = LastRestore(
         id=restore.id,
         phase="Switching",
         since=now,
         rollback=restore.rollback,
         migration_fences=restore.fences if restore.for_migration else (),
-        stale_fences=_fences_to_disarm(desired, restore),
-        previous_cluster_id=desired.cluster_id,
+        stale_fences=_fences_to_disarm(applied, restore),
+        previous_cluster_id=applied.cluster_id,
         version=spec.version,
         image=spec.image.reference(spec.version),
         revision_before=restore.highest_revision,
@@ -160,47 +160,47 @@ def _cluster_after_cutover(state: ClusterState, restore: PendingRestore) -> Desi
         log_index=0,
         restore=None,
         restored=restored,
-        restore_history=desired.restore_history | _new_history_entries(state, restore),
+        restore_history=applied.restore_history | _new_history_entries(state, restore),
     )
 
 
-def _fences_to_disarm(desired: DesiredCluster, restore: PendingRestore) -> tuple[str, ...]:
+def _fences_to_disarm(applied: AppliedCluster, restore: PendingRestore) -> tuple[str, ...]:
     """Return the fences in the staged data that the operator must disarm after the cutover.
 
     An ordinary restore disarms all fences, and a restore for a migration disarms none. A rollback disarms them only if
     it undoes a restore for a migration. Otherwise the pre-restore data may have a writable copy elsewhere.
     """
     if restore.rollback:
-        return restore.fences if desired.restored and desired.restored.migration_fences else ()
+        return restore.fences if applied.restored and applied.restored.migration_fences else ()
     return () if restore.for_migration else restore.fences
 
 
 def _new_history_entries(state: ClusterState, restore: PendingRestore) -> set[str]:
     """Return the entries that switching to the restored data adds to the restore history."""
-    desired = state.desired
+    applied = state.applied
     entries = {restore.key}
     if not restore.rollback:
         # Without a source, the new cluster ID would look like that of a quorum recovery, which keeps the data.
         entries.add(source_entry(restore.source_cluster_id or f"unknown-{restore.directory_id}", restore.revision))
-    if desired.bootstrapped:
-        return entries | {desired.cluster_id + REPLACED_SUFFIX}
-    if source := desired.spec.bootstrap.from_:
+    if applied.bootstrapped:
+        return entries | {applied.cluster_id + REPLACED_SUFFIX}
+    if source := applied.spec.bootstrap.from_:
         entries.add(bootstrap_history_entry(source))
     if creator := state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE):
         entries.add(creator)
     return entries
 
 
-def _common_template_hash(desired: DesiredCluster) -> str:
+def _common_template_hash(applied: AppliedCluster) -> str:
     """Return the template hash that all members run or were about to run. "" means the applied spec.
 
     At the end of an upgrade, this is the new spec. etcd may have raised its cluster version, and then an older
     version cannot read the retained data. During a downgrade, this is the applied spec, because the backup may
     need the newer etcd version. The downgrade then starts over.
     """
-    if has_downgraded_member(desired):
+    if has_downgraded_member(applied):
         return ""
-    hashes = {desired.member_record(member).template_hash for member in desired.members}
+    hashes = {applied.member_record(member).template_hash for member in applied.members}
     return hashes.pop() if len(hashes) == 1 else ""
 
 
@@ -209,8 +209,8 @@ def _start_restored_members(state: ClusterState, restored: LastRestore) -> Plan:
     if pending := record_new_cluster_id(state, "Switching to the restored data."):
         return pending
     starting = replace(restored, phase="Starting", since=timestamp(state.observed.at))
-    return record_desired_state(
-        replace(state.desired, restored=starting), "Starting the members with the restored data."
+    return record_applied_state(
+        replace(state.applied, restored=starting), "Starting the members with the restored data."
     )
 
 
@@ -222,10 +222,10 @@ def confirm_restore(state: ClusterState) -> Plan | None:
 
 def verify_restored_data(state: ClusterState) -> Plan | None:
     """Verify the restored data. Returns `None` unless the restore is in state Starting and all members are healthy."""
-    desired, members, restored = state.desired, state.membership, state.desired.restored
+    applied, members, restored = state.applied, state.membership, state.applied.restored
     if restored is None or restored.phase != "Starting" or members.quorum is not Quorum.HEALTHY:
         return None
-    if not members.confirmed or not all(member.healthy for member in members.members) or desired.is_closed_to_clients:
+    if not members.confirmed or not all(member.healthy for member in members.members) or applied.is_closed_to_clients:
         return None
     if stale_fences(state):
         return Plan(waiting="Disarming the fence in the restored data. It is an alarm that blocks writes.")
@@ -245,11 +245,11 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
         )
     ):
         problem = f"The restored cluster has {key_report.count} keys, but the backup has {restored.keys}."
-        return record_desired_state(
-            replace(desired, restored=replace(restored, phase="Failed", since=now, problem=problem)), problem
+        return record_applied_state(
+            replace(applied, restored=replace(restored, phase="Failed", since=now, problem=problem)), problem
         )
     done = replace(restored, phase="Completed", since=now)
-    return record_desired_state(replace(desired, restored=done), "All members have the restored data.")
+    return record_applied_state(replace(applied, restored=done), "All members have the restored data.")
 
 
 def _is_key_count_implausible(count: int, expected_count: int, *, revisions: int) -> bool:

@@ -28,7 +28,7 @@ def _events(before: EtcdClusterStatus, after: EtcdClusterStatus) -> Iterator[Eve
 
 RESTORE = Operation(
     name=OperationName.RESTORE,
-    is_active=lambda state: state.desired.is_restoring,
+    is_active=lambda state: state.applied.is_restoring,
     reports=_reports,
     events=_events,
 )

@@ -30,10 +30,10 @@ def clean_up_staging_pods(state: ClusterState) -> Plan | None:
 
 def _deletion_reason(state: ClusterState, pod: Pod) -> tuple[str | None, bool]:
     """Return why a staging pod must be deleted (`None` to keep it), and whether to force the deletion."""
-    desired, restore = state.desired, state.desired.restore
-    if restore is None or restore.phase != "Staging" or desired.is_recovering:
+    applied, restore = state.applied, state.applied.restore
+    if restore is None or restore.phase != "Staging" or applied.is_recovering:
         return "The staging pod is no longer needed.", False
-    member = next((name for name in restore.members if desired.names.staging_pod(name) == pod.name), "")
+    member = next((name for name in restore.members if applied.names.staging_pod(name) == pod.name), "")
     claim = state.observed.claim_of(member)
     node_unavailable = state.observed.placement_of(member).pod_node_state in UNAVAILABLE_NODE_STATES
     if claim is None or claim.is_terminating or task_of(pod, Purpose.RESTORE) != staging_pod_mark(restore, claim):

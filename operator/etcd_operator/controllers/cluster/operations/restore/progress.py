@@ -54,7 +54,7 @@ def restore_refusal_message(state: ClusterState) -> str | None:
     """Return why the requested restore is refused, or `None` if it can proceed or there is no request."""
     if parse_error := restore_annotation_error(state):
         return parse_error
-    request, restore = pending_restore_request(state), state.desired.restore
+    request, restore = pending_restore_request(state), state.applied.restore
     if request is None:
         return None
     if restore is not None and restore.phase == "Failed" and restore.request_hash == hash_restore_request(request):
@@ -64,34 +64,34 @@ def restore_refusal_message(state: ClusterState) -> str | None:
 
 def describe_unexpected_data(state: ClusterState) -> str | None:
     """Return why the data is not that of the requested backup, or `None` if it is or the user has accepted it."""
-    desired = state.desired
-    if not desired.bootstrapped:
+    applied = state.applied
+    if not applied.bootstrapped:
         return describe_unrelated_backup(state)
-    if state.observed.cluster.metadata.annotations.get(ACCEPT_DATA) == desired.cluster_id:
+    if state.observed.cluster.metadata.annotations.get(ACCEPT_DATA) == applied.cluster_id:
         return None
-    accept = f"To keep the current data, annotate the EtcdCluster with {ACCEPT_DATA}={desired.cluster_id}."
-    if desired.restored and desired.restored.phase == "Failed":
+    accept = f"To keep the current data, annotate the EtcdCluster with {ACCEPT_DATA}={applied.cluster_id}."
+    if applied.restored and applied.restored.phase == "Failed":
         remedy = "To replace the data, create an EtcdRestore with clusterRef."
-        return sentences("The restored data failed verification.", desired.restored.problem, remedy, accept)
+        return sentences("The restored data failed verification.", applied.restored.problem, remedy, accept)
     return sentences(BACKUP_SKIPPED_MESSAGE, accept) if is_bootstrap_backup_skipped(state) else None
 
 
 def is_in_cutover(state: ClusterState) -> bool:
     """Whether the members are stopped for a cutover, or are starting after one within the grace period."""
-    if state.desired.stopped_for_restore:
+    if state.applied.stopped_for_restore:
         return True
-    is_starting = state.desired.restored is not None and state.desired.restored.phase == "Starting"
+    is_starting = state.applied.restored is not None and state.applied.restored.phase == "Starting"
     return is_starting and state.membership.quorum is not Quorum.HEALTHY and _is_within_grace_period(state)
 
 
 def cutover_delay_message(state: ClusterState) -> str | None:
     """Return why the members are still stopped for a cutover, or `None` if it is not delayed."""
-    desired = state.desired
-    if not desired.stopped_for_restore:
+    applied = state.applied
+    if not applied.stopped_for_restore:
         return None
     if state.observed.cluster.spec.paused:
         return "The members are stopped for a restore. Set spec.paused to false to continue."
-    record = desired.restore or desired.restored
+    record = applied.restore or applied.restored
     if record is None or state.observed.at - datetime.fromisoformat(record.since) < CUTOVER_GRACE_PERIOD:
         return None
     details = describe_pending_shutdown(state, pods_using_member_volumes(state))
@@ -99,22 +99,22 @@ def cutover_delay_message(state: ClusterState) -> str | None:
 
 
 def _is_within_grace_period(state: ClusterState) -> bool:
-    restored = state.desired.restored
+    restored = state.applied.restored
     return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < CUTOVER_GRACE_PERIOD
 
 
 def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
     """Return the progress of the requested restore, or else of the last one. Return `None` if there is neither."""
-    desired, request = state.desired, requested_restore(state)
-    restored = desired.restored
-    if request is None and desired.awaits_backup:
+    applied, request = state.applied, requested_restore(state)
+    restored = applied.restored
+    if request is None and applied.awaits_backup:
         return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Staging", describe_missing_backup(state))
     if request is None and is_bootstrap_backup_skipped(state):
         return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
     if request is None:
         return _progress_after_cutover(state, restored) if restored else None
     if pending_restore_request(state) is None:
-        if request_key(request.id, rollback=request.rollback) in desired.restore_history:
+        if request_key(request.id, rollback=request.rollback) in applied.restore_history:
             if restored and restored.id == request.id:
                 return _progress_after_cutover(state, restored)
             message = "This request was completed earlier and is not repeated."
@@ -129,24 +129,24 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
         failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
         return failed.model_copy(update={"reason": RESTORE_ABANDONED})
     if cause := restore_refusal_message(state):
-        effect = _UNCHANGED_MESSAGE if desired.bootstrapped else "The cluster is not created until this is corrected."
-        if desired.restore and desired.restore.error_code == ErrorCode.BACKUP_DAMAGED and not request.rollback:
+        effect = _UNCHANGED_MESSAGE if applied.bootstrapped else "The cluster is not created until this is corrected."
+        if applied.restore and applied.restore.error_code == ErrorCode.BACKUP_DAMAGED and not request.rollback:
             effect += " Restore another backup."
         failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
         if request.rollback:
             return failed.model_copy(update={"reason": ROLLBACK_FAILED})
-        if desired.restore is None and is_refused_as_abandoned(state, request):
+        if applied.restore is None and is_refused_as_abandoned(state, request):
             return failed.model_copy(update={"reason": RESTORE_ABANDONED})
-        if desired.restore and desired.restore.error_code and request.location:
-            details = {"reason": desired.restore.error_code, "backup": request.location.stored_name, "error": cause}
+        if applied.restore and applied.restore.error_code and request.location:
+            details = {"reason": applied.restore.error_code, "backup": request.location.stored_name, "error": cause}
             return failed.model_copy(update=details)
         return failed
-    if desired.restore is None or desired.restore.id != request.id:
-        message = f"Waiting for EtcdCluster {desired.names.name} to start the request. Its status shows any delay."
+    if applied.restore is None or applied.restore.id != request.id:
+        message = f"Waiting for EtcdCluster {applied.names.name} to start the request. Its status shows any delay."
         if blocker := check_need(state, Need.NOT_PAUSED) or check_need(state, Need.RUNNING):
-            message = f"Waiting for EtcdCluster {desired.names.name}. {blocker.message}"
+            message = f"Waiting for EtcdCluster {applied.names.name}. {blocker.message}"
         return _build_progress(state, request.id, "RollingBack" if request.rollback else "Staging", message)
-    return _progress_before_cutover(state, desired.restore)
+    return _progress_before_cutover(state, applied.restore)
 
 
 def reported_history(state: ClusterState, current: RestoreProgress | None) -> tuple[str, ...] | None:
@@ -155,7 +155,7 @@ def reported_history(state: ClusterState, current: RestoreProgress | None) -> tu
     An EtcdRestore withdraws its request as soon as the status reports that the request has ended. The status update
     that reports the end must therefore also add the request to the history.
     """
-    history = set(state.desired.restore_history)
+    history = set(state.applied.restore_history)
     if current and current.phase in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP_REQUEST_ID, *history):
         history.add(current.id + ABANDONED_SUFFIX)
     return tuple(sorted(history)) or None
@@ -213,13 +213,13 @@ def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> Resto
             result = _build_progress(
                 state, restored.id, "RollingBack" if rollback else "Starting", _starting_message(state, restored)
             )
-    return result.model_copy(update={"cluster_id": state.desired.cluster_id, "revision": revision})
+    return result.model_copy(update={"cluster_id": state.applied.cluster_id, "revision": revision})
 
 
 def _describe_second_outage(state: ClusterState) -> str | None:
     """Warn that the only member must restart once more, because a client has lost read access."""
-    access = state.desired.access
-    if len(state.desired.members) > 1 or access is None or not (access.is_restart_due or access.outdated_pods):
+    access = state.applied.access
+    if len(state.applied.members) > 1 or access is None or not (access.is_restart_due or access.outdated_pods):
         return None
     return "A short outage follows, because the only member restarts to end the watches of clients that lost access."
 
@@ -232,7 +232,7 @@ def _starting_message(state: ClusterState, restored: LastRestore) -> str:
         return f"The restored data is not verified yet. {denial.message}"
     if members.quorum is Quorum.HEALTHY and members.unhealthy and not _is_within_grace_period(state):
         return f"The restored data is in use. It is verified when all members are healthy. {members.unhealthy_message}"
-    if members.quorum is Quorum.HEALTHY or state.desired.stopped_for_restore or _is_within_grace_period(state):
+    if members.quorum is Quorum.HEALTHY or state.applied.stopped_for_restore or _is_within_grace_period(state):
         return f"The members are starting with {_describe_data(restored)}. The operator then verifies it."
     return (
         f"The restored cluster has no quorum. {members.unhealthy_message} {_describe_remedies(state)} "
@@ -242,7 +242,7 @@ def _starting_message(state: ClusterState, restored: LastRestore) -> str:
 
 def _describe_remedies(state: ClusterState) -> str:
     """Describe the user's options after a restore with a bad result."""
-    restored = state.desired.restored
+    restored = state.applied.restored
     if restored is None or restored.rollback or not rollback_sources(state):  # A rollback cannot be rolled back.
         return "To replace the data, create an EtcdRestore with clusterRef."
     return (

@@ -35,14 +35,14 @@ def backup_access(state: ClusterState, location: BackupLocation) -> StoreAccess 
     pod = find_relay_pod(state)
     if pod is None or not is_serving(pod, RELAY_CONTAINER) or pod.is_terminating:
         return None
-    return relay_access(state.desired, pod.raw, location.stored_name)
+    return relay_access(state.applied, pod.raw, location.stored_name)
 
 
 def create_relay(state: ClusterState, restore: PendingRestore, location: BackupLocation) -> tuple[Step, ...]:
     """Return the step that creates the relay pod, unless it exists."""
     if find_relay_pod(state) is not None:
         return ()
-    pod = relay_pod(state.desired, location, image=state.observed.agent_image, directory_id=restore.directory_id)
+    pod = relay_pod(state.applied, location, image=state.observed.agent_image, directory_id=restore.directory_id)
     reason = "Starting the relay pod, which serves the backup from its volume to all members."
     return (Apply.of(pod, reason),)
 
@@ -62,7 +62,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:
     The relay is also deleted while failed staging pods wait for their retry. That frees the volume for backups, and
     the next relay gets fresh certificates.
     """
-    restore = state.desired.restore
+    restore = state.applied.restore
     if restore is None or restore.phase != "Staging" or task_of(pod, Purpose.RELAY) != restore.directory_id:
         return "The relay is no longer needed."
     ended = pod.is_finished  # After an eviction or a node shutdown.

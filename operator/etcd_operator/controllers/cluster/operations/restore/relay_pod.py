@@ -9,7 +9,7 @@ import json
 
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.cluster.operations.common.volume_pod import helper_metadata
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access
 from etcd_operator.core.helper.pod import (
     Purpose,
@@ -25,10 +25,10 @@ RELAY_CONTAINER = "relay"
 _CERTIFICATE_PATH = "/tls/peer"
 
 
-def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, directory_id: str) -> Manifest:
+def relay_pod(applied: AppliedCluster, location: BackupLocation, *, image: str, directory_id: str) -> Manifest:
     """Build the relay pod, with the same user and node placement as the pods that write backups."""
     store = store_access(location.store, location.stored_name)
-    relay = _access(desired, address="$(POD_IP)", token="$(POD_UID)")
+    relay = _access(applied, address="$(POD_IP)", token="$(POD_UID)")
     pod_env = [
         {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
         for name, path in (("POD_IP", "status.podIP"), ("POD_UID", "metadata.uid"))
@@ -52,24 +52,24 @@ def relay_pod(desired: DesiredCluster, location: BackupLocation, *, image: str, 
         "securityContext": restricted_pod(AGENT_USER),
         "volumes": [*store.volumes, *relay.volumes],
     }
-    metadata = helper_metadata(desired, desired.names.relay, Purpose.RELAY)
+    metadata = helper_metadata(applied, applied.names.relay, Purpose.RELAY)
     pod = helper_pod(Purpose.RELAY, directory_id, metadata=metadata, spec=spec, containers=[container])
-    return apply_settings(pod, helper_settings(desired.spec))
+    return apply_settings(pod, helper_settings(applied.spec))
 
 
-def relay_access(desired: DesiredCluster, relay: Manifest, backup: str) -> StoreAccess:
+def relay_access(applied: AppliedCluster, relay: Manifest, backup: str) -> StoreAccess:
     """Return the environment and volumes that a pod needs to download `backup` from a running relay."""
     name = {"name": NAME_VARIABLE, "value": backup}
-    return _access(desired, name, address=relay["status"]["podIP"], token=relay["metadata"]["uid"])
+    return _access(applied, name, address=relay["status"]["podIP"], token=relay["metadata"]["uid"])
 
 
-def _access(desired: DesiredCluster, *env: Manifest, address: str, token: str) -> StoreAccess:
+def _access(applied: AppliedCluster, *env: Manifest, address: str, token: str) -> StoreAccess:
     """Configure either end of a relay connection. It uses peer TLS if enabled, as snapshots between members do."""
-    names, config = desired.names, {"address": address, "token": token}
+    names, config = applied.names, {"address": address, "token": token}
     mounts: list[Manifest] = []
     volumes: list[Manifest] = []
-    if desired.peer_tls:
-        config |= {"certificate": _CERTIFICATE_PATH, "host": names.host(desired.members[0])}
+    if applied.peer_tls:
+        config |= {"certificate": _CERTIFICATE_PATH, "host": names.host(applied.members[0])}
         mounts, volumes = secret_files("peer", _CERTIFICATE_PATH, names.peer_certificate)
     relay = {"name": RELAY_VARIABLE, "value": json.dumps(config, sort_keys=True)}
     return StoreAccess(env=(relay, *env), mounts=tuple(mounts), volumes=tuple(volumes))

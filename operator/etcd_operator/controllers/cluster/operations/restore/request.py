@@ -21,12 +21,12 @@ ABANDONED_MESSAGE = "This restore failed or was canceled earlier. To try again, 
 
 def requested_restore(state: ClusterState) -> RestoreRequest | None:
     """Return the restore request, if any. A new cluster has it in its spec, and an existing one in an annotation."""
-    desired, observed = state.desired, state.observed
-    if desired.awaits_backup:
-        source = desired.spec.bootstrap.from_
+    applied, observed = state.applied, state.observed
+    if applied.awaits_backup:
+        source = applied.spec.bootstrap.from_
         if source is None or source.location is None:
             return observed.backup
-        decryption = desired.spec.bootstrap.decryption
+        decryption = applied.spec.bootstrap.decryption
         return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
     return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
 
@@ -55,14 +55,14 @@ def restore_annotation_error(state: ClusterState) -> str | None:
 
 def pending_restore_request(state: ClusterState) -> RestoreRequest | None:
     """Return the request that still needs action, or `None` if there is none or it was completed."""
-    request, history = requested_restore(state), state.desired.restore_history
+    request, history = requested_restore(state), state.applied.restore_history
     if request is None:
         return None
     if request_key(request.id, rollback=request.rollback) in history:
         return None
     if request.rollback and request.id not in history:
         return None  # The cutover never happened, so there is nothing to roll back.
-    restore = state.desired.restore
+    restore = state.applied.restore
     if is_abandoned(state, request) and restore is not None and restore.phase != "Failed":
         # Reapplied manifests can contain the progress of an abandoned restore, which must not resume.
         # Without a pending request, that progress is cleared. The next reconcile then rejects the request.
@@ -75,7 +75,7 @@ def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
 
     Its request can reappear if someone applies an earlier backup of the Kubernetes objects.
     """
-    return not request.rollback and request.id + ABANDONED_SUFFIX in state.desired.restore_history
+    return not request.rollback and request.id + ABANDONED_SUFFIX in state.applied.restore_history
 
 
 def bootstrap_history_entry(source: BackupSource) -> str:
@@ -89,13 +89,13 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
     This is decided when the volumes are adopted, and read from the status afterward. The claims are no evidence later,
     because member replacements may have recreated all of them.
     """
-    desired, status = state.desired, state.observed.cluster.status
-    source = desired.spec.bootstrap.from_
-    if source is None or not desired.bootstrapped or desired.restored is not None:
+    applied, status = state.applied, state.observed.cluster.status
+    source = applied.spec.bootstrap.from_
+    if source is None or not applied.bootstrapped or applied.restored is not None:
         return False
-    if state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE) in desired.restore_history:
+    if state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE) in applied.restore_history:
         return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
-    if bootstrap_history_entry(source) in desired.restore_history:
+    if bootstrap_history_entry(source) in applied.restore_history:
         return False
     reported = status.restore
     is_reported = reported is not None and reported.id == BOOTSTRAP_REQUEST_ID and reported.phase == "Failed"
@@ -122,7 +122,7 @@ def is_refused_as_abandoned(state: ClusterState, request: RestoreRequest) -> boo
 
 def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | None:
     """Return why the user's consent no longer covers the request. It must hold until the members switch."""
-    cluster_id = state.desired.cluster_id
+    cluster_id = state.applied.cluster_id
     if request.expires_at and state.observed.at >= request.expires_at:
         message = "The request has expired."
         if request.rollback:
@@ -135,10 +135,10 @@ def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | N
 
 
 def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | None:
-    desired = state.desired
+    applied = state.applied
     if problem := consent_problem(state, request):
         return problem.message
-    if desired.in_memory:
+    if applied.in_memory:
         return (
             "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with "
             "persistent storage and spec.bootstrap.from."
@@ -147,9 +147,9 @@ def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | N
         return _rollback_problem(state, request) or fence_problem(state, request)
     if request.location is None:
         return "The restore request does not specify a backup."
-    if len(desired.restore_history) >= MAX_HISTORY_ENTRIES:
+    if len(applied.restore_history) >= MAX_HISTORY_ENTRIES:
         return f"The restore history has reached {MAX_HISTORY_ENTRIES} entries. Restore into a new EtcdCluster instead."
-    if mismatch := version_problem(request.etcd_version or "", desired.spec.version):
+    if mismatch := version_problem(request.etcd_version or "", applied.spec.version):
         return mismatch.message
     return fence_problem(state, request)
 
@@ -159,7 +159,7 @@ def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
 
     Without a quorum, an ordinary restore proceeds despite a fence, because it may be the only way to get the data back.
     """
-    restored = state.desired.restored
+    restored = state.applied.restored
     if request.rollback and restored and restored.migration_fences:
         if set(restored.migration_fences).issubset(migration_fences(state)):
             return None
@@ -181,7 +181,7 @@ def describe_unconfirmed_fence(state: ClusterState, restore: PendingRestore) -> 
     been lifted since the status reported it. There is one exception: a migration lifts the fence of the restored data
     only after the restore has completed, so an incomplete restore can be rolled back without a quorum.
     """
-    restored = state.desired.restored
+    restored = state.applied.restored
     may_be_open = restored is not None and bool(restored.migration_fences) and restored.phase == "Completed"
     needs_fence = restore.for_migration or (restore.rollback and may_be_open)
     if needs_fence and not state.membership.confirmed:
@@ -195,7 +195,7 @@ def _migration_problem(state: ClusterState) -> str | None:
     Without a fence, clients could write to the cluster. The restore would discard those writes, and could lower the
     revision.
     """
-    members, restored = state.membership, state.desired.restored
+    members, restored = state.membership, state.applied.restored
     if members.confirmed and not migration_fences(state):
         return "The restore of a migration requires a fenced cluster. Repeat the migration's cutover."
     if restored and set(restored.migration_fences).intersection(migration_fences(state)):
@@ -205,16 +205,16 @@ def _migration_problem(state: ClusterState) -> str | None:
 
 
 def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | None:
-    restored = state.desired.restored
+    restored = state.applied.restored
     if restored is None:
         return "The cluster no longer has a record of the pre-restore data."
     if restored.id != request.id or restored.rollback:
         return "Only the last restore can be rolled back, and another restore followed this one."
     if not restored.previous_cluster_id:
         return "The cluster was created from this backup, so it has no pre-restore data."
-    if version_problem(restored.version, state.desired.spec.version):
+    if version_problem(restored.version, state.applied.spec.version):
         return (
-            f"The pre-restore data is from etcd {restored.version}, which etcd {state.desired.spec.version} cannot "
+            f"The pre-restore data is from etcd {restored.version}, which etcd {state.applied.spec.version} cannot "
             f"read. Return the cluster to {restored.version} first."
         )
     # The claims list the pre-restore data only at the end of the switch, and no rollback starts before then.

@@ -26,8 +26,8 @@ PERSISTENT_FAILURE_RESTARTS = 5
 
 def rollback_sources(state: ClusterState) -> dict[str, str]:
     """Return the pre-restore data directories by member name, excluding those that are missing or unreadable."""
-    restored, claims, names = state.desired.restored, state.observed.objects.claims, state.desired.names
-    unreadable = state.desired.restore.unreadable_directories if state.desired.restore else ()
+    restored, claims, names = state.applied.restored, state.observed.objects.claims, state.applied.names
+    unreadable = state.applied.restore.unreadable_directories if state.applied.restore else ()
     sources = {}
     for entry in restored.retained_directories if restored else ():
         member, _, directory = entry.partition("/")

@@ -76,20 +76,20 @@ class Backup(DataSource):
     """A backup in a store. A revision bump is added to it, so that clients never see the revision decrease."""
 
     def members(self) -> tuple[str, ...]:
-        state, desired = self.state, self.state.desired
-        if not desired.bootstrapped:
-            return desired.members
+        state, applied = self.state, self.state.applied
+        if not applied.bootstrapped:
+            return applied.members
         return tuple(
             member
-            for member in desired.members
+            for member in applied.members
             if member in desired_member_names(state)
-            and not desired.member_record(member).joining
+            and not applied.member_record(member).joining
             and state.observed.placement_of(member).volume_node_state is not NodeAvailability.GONE
         )
 
     def begin(self, restore: PendingRestore) -> Plan:
         reason = f"Staging the backup on the volumes of {', '.join(restore.members)}."
-        return record_restore(self.state.desired, self._with_revisions(restore), reason)
+        return record_restore(self.state.applied, self._with_revisions(restore), reason)
 
     def _with_revisions(self, restore: PendingRestore) -> PendingRestore:
         return _with_bump(self.state, restore, self.request.revision or 0)
@@ -107,7 +107,7 @@ class Backup(DataSource):
             access = with_import(access, location.snapshot)
         quota = state.observed.cluster.spec.options.quota_backend_bytes
         return tuple(
-            _stage(build_staging_pod(state.desired, restore, access, target, requested_quota_bytes=quota.bytes), target)
+            _stage(build_staging_pod(state.applied, restore, access, target, requested_quota_bytes=quota.bytes), target)
             for target in targets
         )
 
@@ -127,18 +127,18 @@ class Backup(DataSource):
             incompatible=mismatch is not None,
             error_code=failed_volume.error_code if failed_volume else "",
         )
-        return record_restore(self.state.desired, failed, f"The restore failed. {problem}")
+        return record_restore(self.state.applied, failed, f"The restore failed. {problem}")
 
     def _correct_revisions(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         return _correct_bump(self.state, restore, volumes)
 
     def _describe_mismatch(self, volumes: list[StagingVolume]) -> str | None:
         """Return why the downloaded backup does not match the cluster or the request, or `None` if that is unknown."""
-        desired = self.state.desired
+        applied = self.state.applied
         for backup in filter(None, (volume.backup for volume in volumes)):
-            if mismatch := version_problem(backup.version, desired.spec.version):
+            if mismatch := version_problem(backup.version, applied.spec.version):
                 return mismatch.message
-            if backup.is_auth_enabled and not desired.client_tls:
+            if backup.is_auth_enabled and not applied.client_tls:
                 return (
                     "Authentication is enabled in the backup, and the operator can authenticate only with a client "
                     "certificate. Restore it into an EtcdCluster whose spec.tls.client.mode is not Disabled."
@@ -157,7 +157,7 @@ class InitialBackup(Backup):
         if restore.incompatible or now - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
             return Plan(waiting=restore.problem)
         retry = replace(restore, phase="Staging", since=timestamp(now), problem="", error_code="")
-        return record_restore(self.state.desired, retry, f"Retrying the failed restore. {restore.problem}")
+        return record_restore(self.state.applied, retry, f"Retrying the failed restore. {restore.problem}")
 
 
 class MigrationCopy(Backup):
@@ -186,19 +186,19 @@ class PreRestoreData(DataSource):
         return tuple(rollback_sources(self.state))
 
     def begin(self, restore: PendingRestore) -> Plan:
-        desired = self.state.desired
-        revision = desired.restored.revision_before if desired.restored else self.request.revision or 0
+        applied = self.state.applied
+        revision = applied.restored.revision_before if applied.restored else self.request.revision or 0
         rollback = _with_bump(self.state, replace(restore, rollback=True), revision)
-        if (earlier := desired.restore) and earlier.unreadable_directories:
+        if (earlier := applied.restore) and earlier.unreadable_directories:
             rollback = replace(rollback, unreadable_directories=earlier.unreadable_directories, problem=earlier.problem)
-        return record_restore(desired, rollback, f"Comparing the pre-restore logs of {', '.join(restore.members)}.")
+        return record_restore(applied, rollback, f"Comparing the pre-restore logs of {', '.join(restore.members)}.")
 
     def is_located(self, restore: PendingRestore) -> bool:
         return bool(restore.source)
 
     def locate(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         """Compare the retained logs. The most advanced log among a majority contains every acknowledged write."""
-        state, restored = self.state, self.state.desired.restored
+        state, restored = self.state, self.state.applied.restored
         directories = restored.retained_directories if restored else ()
         positions = {volume.member: entry for volume in volumes if volume.pod and (entry := last_entry(volume.pod))}
         readable_count = sum(position > UNKNOWN_LOG_POSITION for position in positions.values())
@@ -209,26 +209,26 @@ class PreRestoreData(DataSource):
             restore = replace(restore, problem=sentences(restore.problem, missing))
         if restored:
             restored = replace(restored, retained_directories=sort_by_log_position(directories, positions))
-        ordered = replace(state.desired, restored=restored)
-        member, source = next(iter(rollback_sources(replace(state, desired=ordered)).items()))
+        ordered = replace(state.applied, restored=restored)
+        member, source = next(iter(rollback_sources(replace(state, applied=ordered)).items()))
         selection = replace(restore, members=(member,), source=source, directory_id=state.observed.fresh_directory_id)
         reason = f"Staging the pre-restore data of {member}, which has the latest log."
         return record_restore(ordered, selection, reason)
 
     def create_pods(self, restore: PendingRestore, targets: list[StagingTarget]) -> tuple[Step, ...]:
-        desired = self.state.desired
+        applied = self.state.applied
         if not self.is_located(restore):
             directories = rollback_sources(self.state)
             return tuple(
                 Apply.of(
-                    rollback_log_pod(desired, directories[target.member], target),
+                    rollback_log_pod(applied, directories[target.member], target),
                     f"Reading the pre-restore log of {target.member}.",
                 )
                 for target in targets
             )
-        if desired.restored is None:
+        if applied.restored is None:
             return ()
-        return tuple(_stage(rollback_pod(desired, restore, desired.restored, target), target) for target in targets)
+        return tuple(_stage(rollback_pod(applied, restore, applied.restored, target), target) for target in targets)
 
     def check(self, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
         if correction := _correct_bump(self.state, restore, volumes):
@@ -238,21 +238,21 @@ class PreRestoreData(DataSource):
 
     def _use_next_directory(self, restore: PendingRestore, problem: str) -> Plan:
         """Use the next member's data because the current one is unreadable. Fail the rollback if none is left."""
-        state, desired, member = self.state, self.state.desired, restore.members[0]
+        state, applied, member = self.state, self.state.applied, restore.members[0]
         restore = replace(
             restore,
             unreadable_directories=(*restore.unreadable_directories, f"{member}/{restore.source}"),
             problem=sentences(restore.problem, f"Member {member}: {problem}"),
         )
-        sources = rollback_sources(replace(state, desired=replace(desired, restore=restore)))
+        sources = rollback_sources(replace(state, applied=replace(applied, restore=restore)))
         if not sources:
             problem = f"The pre-restore data cannot be read on any volume. {restore.problem}"
             failed = replace(restore, phase="Failed", problem=problem)
-            return record_restore(desired, failed, f"The rollback failed. {problem}")
+            return record_restore(applied, failed, f"The rollback failed. {problem}")
         other, source = next(iter(sources.items()))
         retry = replace(restore, members=(other,), source=source, directory_id=state.observed.fresh_directory_id)
         reason = f"Using the pre-restore data of {other}, because that of {member} cannot be read. {problem}"
-        return record_restore(desired, retry, reason)
+        return record_restore(applied, retry, reason)
 
 
 def source_of(state: ClusterState, request: RestoreRequest) -> DataSource:
@@ -260,7 +260,7 @@ def source_of(state: ClusterState, request: RestoreRequest) -> DataSource:
         return PreRestoreData(state, request)
     if request.for_migration:
         return MigrationCopy(state, request)
-    return InitialBackup(state, request) if state.desired.awaits_backup else Backup(state, request)
+    return InitialBackup(state, request) if state.applied.awaits_backup else Backup(state, request)
 
 
 def _stage(pod: Manifest, target: StagingTarget) -> Apply:
@@ -292,4 +292,4 @@ def _correct_bump(state: ClusterState, restore: PendingRestore, volumes: list[St
     corrected = replace(
         restore, directory_id=state.observed.fresh_directory_id, revision_bump=bump, assumed_revision=revision
     )
-    return record_restore(state.desired, corrected, f"Recomputing the revision bump. {reason}")
+    return record_restore(state.applied, corrected, f"Recomputing the revision bump. {reason}")

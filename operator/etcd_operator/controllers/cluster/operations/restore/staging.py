@@ -65,11 +65,11 @@ def wait_for_restore(state: ClusterState) -> Plan | None:
 
 
 def _plan_staging(state: ClusterState) -> Plan | None:
-    desired, restore, request = state.desired, state.desired.restore, pending_restore_request(state)
+    applied, restore, request = state.applied, state.applied.restore, pending_restore_request(state)
     if request is None:
         if restore is not None:
-            return record_restore(desired, None, "The restore is canceled. The cluster's data is unchanged.")
-        return Plan(waiting=describe_missing_backup(state)) if desired.awaits_backup else None
+            return record_restore(applied, None, "The restore is canceled. The cluster's data is unchanged.")
+        return Plan(waiting=describe_missing_backup(state)) if applied.awaits_backup else None
     source = source_of(state, request)
     if restore is None or restore.request_hash != hash_restore_request(request):
         return _begin(state, source)
@@ -84,12 +84,12 @@ def _plan_staging(state: ClusterState) -> Plan | None:
 
 def _begin(state: ClusterState, source: DataSource) -> Plan | None:
     """Record a new restore and the members to stage. This replaces any restore in progress."""
-    desired = state.desired
+    applied = state.applied
     if problem := restore_request_problem(state, source.request):
-        if desired.restore is not None:
+        if applied.restore is not None:
             reason = f"The previous restore is canceled, and the new one is rejected. {problem}"
-            return record_restore(desired, None, reason)
-        return Plan(waiting=problem) if desired.awaits_backup else None
+            return record_restore(applied, None, reason)
+        return Plan(waiting=problem) if applied.awaits_backup else None
     members = source.members()
     if not members:
         return Plan(waiting="The restore cannot start. No volume is usable.")
@@ -150,7 +150,7 @@ def _create_pods(
             marker=staging_pod_mark(restore, volume.claim),
         )
         for volume in volumes
-        if volume.claim and state.desired.names.staging_pod(volume.member) not in pods
+        if volume.claim and state.applied.names.staging_pod(volume.member) not in pods
     ]
     return source.create_pods(restore, targets) if targets else ()
 
@@ -179,8 +179,8 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
     backups: set[DownloadedBackup] = {volume.backup for volume in volumes if volume.backup}
     if len(backups) > 1:
         retry = replace(restore, directory_id=state.observed.fresh_directory_id)
-        return record_restore(state.desired, retry, "The backup changed during the download. Staging it again.")
-    desired, backup, previous = state.desired, next(iter(backups), None), state.desired.restored
+        return record_restore(state.applied, retry, "The backup changed during the download. Staging it again.")
+    applied, backup, previous = state.applied, next(iter(backups), None), state.applied.restored
     stopping = replace(
         restore,
         phase="Stopping",
@@ -188,7 +188,7 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
         staged_claim_uids=tuple(volume.claim.uid for volume in volumes if volume.claim),
         pod_uids=tuple(member.pod.uid for member in state.membership.members if member.pod),
         retained_directories=tuple(
-            f"{old_member.name}/{desired.member_record(old_member.name).directory_id}"
+            f"{old_member.name}/{applied.member_record(old_member.name).directory_id}"
             for old_member in state.membership.members
         ),
         fences=volumes[0].fences,
@@ -198,6 +198,6 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
         keys=backup.keys if backup else None,
         source_cluster_id=backup.cluster_id if backup else "",
     )
-    stop = record_restore(desired, stopping, "All volumes are staged. Stopping the members.")
+    stop = record_restore(applied, stopping, "All volumes are staged. Stopping the members.")
     checks = (check for member in state.membership.healthy for check in pod_checks(state, member))
     return with_checks(state, stop, checks)

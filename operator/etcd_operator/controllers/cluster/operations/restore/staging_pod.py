@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import (
     volume_pod_spec,
     with_volume_settings,
 )
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import StoreAccess
@@ -61,7 +61,7 @@ class StagingTarget:
 
 
 def build_staging_pod(
-    desired: DesiredCluster,
+    applied: AppliedCluster,
     restore: PendingRestore,
     access: StoreAccess,
     target: StagingTarget,
@@ -73,35 +73,35 @@ def build_staging_pod(
     The data must fit in the applied quota or in the requested one. A cluster without a quorum can apply a larger
     quota only after the restore.
     """
-    quota_bytes = max(desired.spec.options.quota_backend_bytes.bytes, requested_quota_bytes)
+    quota_bytes = max(applied.spec.options.quota_backend_bytes.bytes, requested_quota_bytes)
     limit = [] if restore.for_migration else [f"--max-revision={restore.max_source_revision}"]
-    fetch = _stage_container(desired, restore, target.image, FETCH_CONTAINER, "stage-fetch", *limit)
+    fetch = _stage_container(applied, restore, target.image, FETCH_CONTAINER, "stage-fetch", *limit)
     fetch["command"].append(f"--quota-bytes={quota_bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
-    etcdutl, finish = _restore_containers(desired, restore, target.member, target.image)
+    etcdutl, finish = _restore_containers(applied, restore, target.member, target.image)
     etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum, if there is one.
-    return _pod(desired, target, [fetch, etcdutl, finish], access)
+    return _pod(applied, target, [fetch, etcdutl, finish], access)
 
 
-def rollback_log_pod(desired: DesiredCluster, source: str, target: StagingTarget) -> Manifest:
+def rollback_log_pod(applied: AppliedCluster, source: str, target: StagingTarget) -> Manifest:
     """Build the pod that reports the last log entry in the directory `source`."""
-    return _pod(desired, target, [log_reader(desired, target.image, source)])
+    return _pod(applied, target, [log_reader(applied, target.image, source)])
 
 
 def rollback_pod(
-    desired: DesiredCluster, restore: PendingRestore, restored: LastRestore, target: StagingTarget
+    applied: AppliedCluster, restore: PendingRestore, restored: LastRestore, target: StagingTarget
 ) -> Manifest:
     """Build the pod that stages the data from before `restored`, with the etcd version that served that data."""
-    spec = desired.spec
+    spec = applied.spec
     if restored.version not in ("", spec.version):
         image = spec.image.model_copy(update={"repository": restored.image}) if spec.image.is_pinned else spec.image
         spec = spec.model_copy(update={"version": restored.version, "image": image})
-    return _pod(desired, target, copy_containers(desired, restore, spec, target.member, target.image))
+    return _pod(applied, target, copy_containers(applied, restore, spec, target.member, target.image))
 
 
 def copy_containers(
-    desired: DesiredCluster, restore: PendingRestore, source_spec: EtcdClusterSpec, member: str, image: str
+    applied: AppliedCluster, restore: PendingRestore, source_spec: EtcdClusterSpec, member: str, image: str
 ) -> list[Manifest]:
     """Build the containers that copy a data directory to a new one with a higher revision.
 
@@ -109,8 +109,8 @@ def copy_containers(
         source_spec: Provides the etcd version and image that read the source directory.
         image: The agent image.
     """
-    previous = replace(desired, spec=source_spec, stateful_set_hash="")
-    tls = f"{_staging_directory(desired, restore.directory_id)}/tls"
+    previous = replace(applied, spec=source_spec, stateful_set_hash="")
+    tls = f"{_staging_directory(applied, restore.directory_id)}/tls"
     save = [
         "etcdctl",
         f"--endpoints={_CLIENT_URL}",
@@ -119,54 +119,54 @@ def copy_containers(
         f"--key={tls}/tls.key",
         "snapshot",
         "save",
-        _snapshot_path(desired, restore.directory_id),
+        _snapshot_path(applied, restore.directory_id),
     ]
     return [
-        _stage_container(desired, restore, image, "prepare", "stage-copy", f"--source={restore.source}"),
+        _stage_container(applied, restore, image, "prepare", "stage-copy", f"--source={restore.source}"),
         _standalone_etcd(previous, restore.source, tls),
         volume_etcd_container(previous, "save", save),
-        *_restore_containers(desired, restore, member, image),
+        *_restore_containers(applied, restore, member, image),
     ]
 
 
-def _restore_containers(desired: DesiredCluster, restore: PendingRestore, member: str, image: str) -> list[Manifest]:
+def _restore_containers(applied: AppliedCluster, restore: PendingRestore, member: str, image: str) -> list[Manifest]:
     """Build the containers that turn the snapshot into a data directory."""
     return [
-        volume_etcd_container(desired, RESTORE_CONTAINER, _restore_command(desired, restore, member)),
-        _stage_container(desired, restore, image, FINISH_CONTAINER, "stage-finish"),
+        volume_etcd_container(applied, RESTORE_CONTAINER, _restore_command(applied, restore, member)),
+        _stage_container(applied, restore, image, FINISH_CONTAINER, "stage-finish"),
     ]
 
 
 def _pod(
-    desired: DesiredCluster, target: StagingTarget, containers: list[Manifest], access: StoreAccess | None = None
+    applied: AppliedCluster, target: StagingTarget, containers: list[Manifest], access: StoreAccess | None = None
 ) -> Manifest:
     """Build a staging pod. It does not restart, because all steps must be repeated after a failure."""
-    metadata = helper_metadata(desired, desired.names.staging_pod(target.member), Purpose.RESTORE)
-    spec = volume_pod_spec(desired, target.member, target.node)
+    metadata = helper_metadata(applied, applied.names.staging_pod(target.member), Purpose.RESTORE)
+    spec = volume_pod_spec(applied, target.member, target.node)
     if access:
         metadata["labels"] |= access.labels
         spec["volumes"] += access.volumes
     pod = helper_pod(Purpose.RESTORE, target.marker, metadata=metadata, spec=spec, containers=containers)
-    pod = with_volume_settings(desired, pod)
+    pod = with_volume_settings(applied, pod)
     if access and access.service_account:
         pod["spec"]["serviceAccountName"] = access.service_account
     return pod
 
 
-def _restore_command(desired: DesiredCluster, restore: PendingRestore, member: str) -> list[str]:
+def _restore_command(applied: AppliedCluster, restore: PendingRestore, member: str) -> list[str]:
     """Build the etcdutl command. `--mark-compacted` forces clients that watch an older revision to list again.
 
     A migration's copy keeps its revisions and history, so that the clients of its source can continue their watches.
     """
     bump_flags = [] if restore.for_migration else [f"--bump-revision={restore.revision_bump}", "--mark-compacted"]
-    restored = replace(desired, bootstrap_id=restore.directory_id)
+    restored = replace(applied, bootstrap_id=restore.directory_id)
     initial_cluster = ",".join(f"{name}={restored.peer_url(name)}" for name in sorted(restore.members))
     return [
         "etcdutl",
         "snapshot",
         "restore",
-        _snapshot_path(desired, restore.directory_id),
-        f"--data-dir={_staging_directory(desired, restore.directory_id)}/data",
+        _snapshot_path(applied, restore.directory_id),
+        f"--data-dir={_staging_directory(applied, restore.directory_id)}/data",
         f"--name={member}",
         f"--initial-cluster={initial_cluster}",
         f"--initial-cluster-token={restored.token}",
@@ -175,30 +175,30 @@ def _restore_command(desired: DesiredCluster, restore: PendingRestore, member: s
     ]
 
 
-def _staging_directory(desired: DesiredCluster, directory_id: str) -> str:
-    return desired.names.data_directory(directory_id) + STAGING_SUFFIX
+def _staging_directory(applied: AppliedCluster, directory_id: str) -> str:
+    return applied.names.data_directory(directory_id) + STAGING_SUFFIX
 
 
-def _snapshot_path(desired: DesiredCluster, directory_id: str) -> str:
-    return f"{_staging_directory(desired, directory_id)}/snapshot.db"
+def _snapshot_path(applied: AppliedCluster, directory_id: str) -> str:
+    return f"{_staging_directory(applied, directory_id)}/snapshot.db"
 
 
 def _stage_container(
-    desired: DesiredCluster, restore: PendingRestore, image: str, name: str, subcommand: str, *flags: str
+    applied: AppliedCluster, restore: PendingRestore, image: str, name: str, subcommand: str, *flags: str
 ) -> Manifest:
-    arguments = [subcommand, desired.names.data_root, restore.directory_id, *flags]
-    return volume_agent_container(desired, name, image, arguments)
+    arguments = [subcommand, applied.names.data_root, restore.directory_id, *flags]
+    return volume_agent_container(applied, name, image, arguments)
 
 
-def _standalone_etcd(desired: DesiredCluster, directory: str, tls: str) -> Manifest:
+def _standalone_etcd(applied: AppliedCluster, directory: str, tls: str) -> Manifest:
     """Build a sidecar that runs a single-member etcd on `directory`, which remains a valid data directory.
 
     The flags make etcd exit if the directory is empty. See the bootstrap guard in `resources.config_map`.
     """
     command = etcd_command(
-        desired.spec.version,
+        applied.spec.version,
         "--name=source",
-        f"--data-dir={desired.names.data_directory(directory)}",
+        f"--data-dir={applied.names.data_directory(directory)}",
         "--force-new-cluster",
         "--initial-cluster-state=existing",
         f"--initial-cluster=source={_PEER_URL}",
@@ -207,7 +207,7 @@ def _standalone_etcd(desired: DesiredCluster, directory: str, tls: str) -> Manif
         f"--listen-client-urls={_CLIENT_URL}",
         f"--advertise-client-urls={_CLIENT_URL}",
         f"--listen-metrics-urls=http://0.0.0.0:{_HEALTH_PORT}",
-        f"--quota-backend-bytes={desired.spec.options.quota_backend_bytes.bytes}",
+        f"--quota-backend-bytes={applied.spec.options.quota_backend_bytes.bytes}",
         *loopback_tls(tls),
     )
     probe = {
@@ -216,5 +216,5 @@ def _standalone_etcd(desired: DesiredCluster, directory: str, tls: str) -> Manif
         "timeoutSeconds": 2,
         "failureThreshold": 600,
     }
-    container = volume_etcd_container(desired, SOURCE_CONTAINER, command)
+    container = volume_etcd_container(applied, SOURCE_CONTAINER, command)
     return {**container, "restartPolicy": "Always", "startupProbe": probe}

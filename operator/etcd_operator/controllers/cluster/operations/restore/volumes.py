@@ -83,11 +83,11 @@ def staging_volumes(state: ClusterState, restore: PendingRestore) -> list[Stagin
 
 def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str) -> StagingVolume:
     """Return the staging progress of a member's volume."""
-    names, objects = state.desired.names, state.observed.objects
+    names, objects = state.applied.names, state.observed.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.staging_pod(member))
     if claim is None or claim.is_terminating or not claim.is_bound:
         return StagingVolume(member=member, claim=None, pod=pod, problem="The volume is not available yet.")
-    if claim.annotations.get(n.CLUSTER_ID, "") not in ("", state.desired.cluster_id):
+    if claim.annotations.get(n.CLUSTER_ID, "") not in ("", state.applied.cluster_id):
         return StagingVolume(
             member=member, claim=None, pod=pod, problem="The volume holds another etcd cluster's data."
         )
@@ -104,7 +104,7 @@ def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str)
     if restore.rollback and (diagnosis := diagnose_rollback_pod(pod)):
         problem, permanent = diagnosis
         return replace(volume, problem=problem, permanent=permanent)
-    if isinstance(status, Failed) and status.code == ErrorCode.INSUFFICIENT_SPACE and not state.desired.bootstrapped:
+    if isinstance(status, Failed) and status.code == ErrorCode.INSUFFICIENT_SPACE and not state.applied.bootstrapped:
         problem = sentences(status.message, _NO_EXPANSION_MESSAGE)
         return replace(volume, problem=problem, permanent=not status.retryable, error_code=status.code)
     if isinstance(status, Failed) and not status.retryable:
@@ -132,8 +132,8 @@ def describe_cutover_blocker(state: ClusterState) -> str | None:
 
 def describe_unrelated_backup(state: ClusterState) -> str | None:
     """Describe why a new cluster must not start from the backup that it has downloaded, or return `None`."""
-    restore, source = state.desired.restore, state.desired.spec.bootstrap.from_
-    if restore is None or restore.phase != "Staging" or source is None or state.desired.bootstrapped:
+    restore, source = state.applied.restore, state.applied.spec.bootstrap.from_
+    if restore is None or restore.phase != "Staging" or source is None or state.applied.bootstrapped:
         return None
     source_hash = hash_restore_request(source)
     backups = (volume.backup for volume in staging_volumes(state, restore) if volume.backup)

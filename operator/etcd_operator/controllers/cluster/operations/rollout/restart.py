@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
-from etcd_operator.controllers.cluster.operations.common.shutdown import record_desired_state
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, FillLog, Plan
 from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import (
@@ -18,13 +18,13 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
     restart_precedes_scale_up,
 )
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
+from etcd_operator.controllers.cluster.state.applied.cluster import is_outdated
+from etcd_operator.controllers.cluster.state.applied.downgrade import member_downgrade_blocker, requested_downgrade
+from etcd_operator.controllers.cluster.state.applied.rendering import is_rendering_outdated
+from etcd_operator.controllers.cluster.state.applied.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_for
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.cluster import is_outdated
-from etcd_operator.controllers.cluster.state.desired.downgrade import member_downgrade_blocker, requested_downgrade
-from etcd_operator.controllers.cluster.state.desired.rendering import is_rendering_outdated
-from etcd_operator.controllers.cluster.state.desired.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.problem import sentences
 
@@ -37,23 +37,23 @@ def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
 
     Without a target hash, no configuration file counts as outdated, but outdated pods are still replaced.
     """
-    desired = state.desired
-    if not desired.bootstrapped:
+    applied = state.applied
+    if not applied.bootstrapped:
         return ()
     return tuple(
         member
         for member in state.membership.members
-        if (desired.target_hash and desired.hash_of(member.name) != desired.target_hash)
-        or (member.active_pod and is_outdated(desired, member.name, member.active_pod))
+        if (applied.target_hash and applied.hash_of(member.name) != applied.target_hash)
+        or (member.active_pod and is_outdated(applied, member.name, member.active_pod))
         or _missed_new_ca(state, member)
     )
 
 
 def is_restarting_members(state: ClusterState) -> bool:
     """Whether a rolling restart is in progress. It lasts until the last restarted member has recovered."""
-    if not state.desired.bootstrapped:
+    if not state.applied.bootstrapped:
         return False
-    if state.desired.is_rolling_out or members_to_restart(state):
+    if state.applied.is_rolling_out or members_to_restart(state):
         return True
     return any(is_restarting(state, member) for member in state.membership.members)
 
@@ -76,21 +76,21 @@ def restart_next_member(state: ClusterState) -> Plan | None:
     plan = _next_restart_step(state, member)
     if plan is None:
         return None
-    return with_checks(state, plan, pod_checks(state, member, state.desired.target_hash))
+    return with_checks(state, plan, pod_checks(state, member, state.applied.target_hash))
 
 
 def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
-    desired, members = state.desired, state.membership
+    applied, members = state.applied, state.membership
     cause = describe_restart_cause(state)
     stop_reason = f"The member must restart. {cause}"
     preparation_reason = f"Member {member.name} restarts next. {cause}"
-    if desired.in_memory and not desired.member_record(member.name).joining:
+    if applied.in_memory and not applied.member_record(member.name).joining:
         return plan_member_removal(state, member, (), stop_reason)  # The data is lost with the pod.
     if member is members.leader and members.voter_count > 1 and member.healthy:
         return move_leader(state, member, (member,), preparation_reason)
-    lacks_target = desired.target_hash and desired.hash_of(member.name) != desired.target_hash
-    if lacks_target and not member_downgrade_blocker(state.observed, desired, member.name):
-        return update_member_config(desired, member, preparation_reason)
+    lacks_target = applied.target_hash and applied.hash_of(member.name) != applied.target_hash
+    if lacks_target and not member_downgrade_blocker(state.observed, applied, member.name):
+        return update_member_config(applied, member, preparation_reason)
     return Plan.of(Delete.of(member.active_pod, stop_reason, drain_first=True)) if member.active_pod else None
 
 
@@ -102,14 +102,14 @@ def next_to_restart(state: ClusterState) -> MemberState | None:
     pending_members = members_to_restart(state)
     if not pending_members:
         return None
-    desired, leader = state.desired, state.membership.leader
+    applied, leader = state.applied, state.membership.leader
     order = sorted(
         pending_members,
         key=lambda member: (
-            desired.hash_of(member.name) != desired.target_hash,  # Finish a started restart first.
+            applied.hash_of(member.name) != applied.target_hash,  # Finish a started restart first.
             not member.cannot_run,
             member is leader,
-            desired.names.ordinal(member.name) or 0,
+            applied.names.ordinal(member.name) or 0,
         ),
     )
     action = _restart_action(state)
@@ -129,26 +129,26 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
     """
     if claim := deleted_claim(state, member):
         return f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates."
-    if blocker := member_downgrade_blocker(state.observed, state.desired, member.name):
+    if blocker := member_downgrade_blocker(state.observed, state.applied, member.name):
         pod = member.active_pod
-        if pod is None or not is_outdated(state.desired, member.name, pod):
+        if pod is None or not is_outdated(state.applied, member.name, pod):
             return blocker  # An outdated pod can still restart with its current version.
     if member.cannot_run:
         return _unproven_spec_blocker(state, member)
     if member.is_in_maintenance:
         return member.unhealthy_message
-    if state.version_mismatch and state.desired.hash_of(member.name) != state.desired.target_hash:
+    if state.version_mismatch and state.applied.hash_of(member.name) != state.applied.target_hash:
         return state.version_mismatch
     gate_blocker = find_blocker(state, action, exempt=member)
     return gate_blocker.message if gate_blocker else None
 
 
 def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str | None:
-    desired = state.desired
-    if desired.target_hash == desired.template_hash:
+    applied = state.applied
+    if applied.target_hash == applied.template_hash:
         return None
     for other in state.membership.members:
-        has_target = desired.hash_of(other.name) == desired.target_hash
+        has_target = applied.hash_of(other.name) == applied.target_hash
         if other is not member and has_target and other.report is None and not _waits_for_quorum(state, other):
             return other.unhealthy_message
     return None
@@ -157,37 +157,37 @@ def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str | No
 def _waits_for_quorum(state: ClusterState, member: MemberState) -> bool:
     """Whether etcd has started with its new spec, but too few members run. It serves no requests until more do."""
     pod = member.active_pod
-    if pod is None or is_outdated(state.desired, member.name, pod) or not pod.container("etcd").started:
+    if pod is None or is_outdated(state.applied, member.name, pod) or not pod.container("etcd").started:
         return False
     startable = sum(not voter.cannot_run for voter in state.membership.voters)
     return startable < state.membership.quorum_size
 
 
-def update_member_config(desired: DesiredCluster, member: MemberState, reason: str) -> Plan:
+def update_member_config(applied: AppliedCluster, member: MemberState, reason: str) -> Plan:
     """Update the member's file to the target hash, and mark its pod as outdated.
 
     A later reconcile updates the pod template.
     """
     pod = member.pod.uid if member.pod else ""
-    member_record = replace(desired.member_record(member.name), template_hash=desired.target_hash, outdated_pod=pod)
-    return record_desired_state(desired.with_member_records({member.name: member_record}), reason)
+    member_record = replace(applied.member_record(member.name), template_hash=applied.target_hash, outdated_pod=pod)
+    return record_applied_state(applied.with_member_records({member.name: member_record}), reason)
 
 
 def describe_restart_cause(state: ClusterState) -> str:
     """Describe the cause of the rolling restart for the user."""
-    if state.pending and needs_snapshot_restart(state.desired, state.observed.cluster.spec):
-        running, older = state.desired.spec.version, state.desired.log_version
+    if state.pending and needs_snapshot_restart(state.applied, state.observed.cluster.spec):
+        running, older = state.applied.spec.version, state.applied.log_version
         return (
             f"The members first restart on {running}, because {state.observed.cluster.spec.version} cannot read logs "
             f"of {older}."
         )
-    if state.desired.is_rolling_out and (version := requested_downgrade(state.observed, state.desired)):
-        return f"The cluster is being downgraded from {state.desired.spec.version} to {version}."
-    if state.desired.is_rolling_out and state.pending:
+    if state.applied.is_rolling_out and (version := requested_downgrade(state.observed, state.applied)):
+        return f"The cluster is being downgraded from {state.applied.spec.version} to {version}."
+    if state.applied.is_rolling_out and state.pending:
         return f"The spec changed ({', '.join(state.pending)})."
-    if state.desired.is_rolling_out and is_rendering_outdated(state.desired):
+    if state.applied.is_rolling_out and is_rendering_outdated(state.applied):
         return "The operator was upgraded and generates different pods."
-    if state.desired.is_rolling_out:
+    if state.applied.is_rolling_out:
         return "A restart was requested."
     if _is_revoking(state):
         return "Access was restricted for a client, and only a restart ends the watches that the client already has."
@@ -199,12 +199,12 @@ def describe_restart_cause(state: ClusterState) -> str:
 
 
 def _is_revoking(state: ClusterState) -> bool:
-    return state.desired.access is not None and bool(state.desired.access.outdated_pods)
+    return state.applied.access is not None and bool(state.applied.access.outdated_pods)
 
 
 def _was_restarted_for_revocation(state: ClusterState, member: MemberState) -> bool:
     pod = member.active_pod
-    return _is_revoking(state) and (pod is None or not state.desired.may_serve_revoked_watches(pod.uid))
+    return _is_revoking(state) and (pod is None or not state.applied.may_serve_revoked_watches(pod.uid))
 
 
 def _is_reverting(state: ClusterState, member: MemberState) -> bool:
@@ -213,10 +213,10 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
     Once the member's configuration file is reverted, the only remaining sign of the restart is a pod that was created
     after `status.restartStartedAt`.
     """
-    desired, member_record = state.desired, state.desired.member_record(member.name)
-    if desired.target_hash != desired.template_hash:
+    applied, member_record = state.applied, state.applied.member_record(member.name)
+    if applied.target_hash != applied.template_hash:
         return False
-    if desired.hash_of(member.name) != desired.template_hash:
+    if applied.hash_of(member.name) != applied.template_hash:
         return True
     if member_record.is_outdated_pod(member.pod):
         return True
@@ -238,7 +238,7 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
     if not is_restarting_members(state):
         return None
     message = _restart_summary(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
-    if state.desired.log_index and not pending_members and not unready_members:
+    if state.applied.log_index and not pending_members and not unready_members:
         return f"{message} Waiting until each member has saved a Raft snapshot, which the upgrade requires."
     if unready_members:
         return sentences(
@@ -253,8 +253,8 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
 
 
 def _restart_summary(state: ClusterState, done: str) -> str:
-    desired, rotating_ca = state.desired, state.rotating_ca
-    if rotating_ca is None or desired.is_rolling_out or _is_revoking(state):
+    applied, rotating_ca = state.applied, state.rotating_ca
+    if rotating_ca is None or applied.is_rolling_out or _is_revoking(state):
         return f"Restarting members ({done} done). {describe_restart_cause(state)}"
     purpose = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "stop trusting the old CA"
     return f"Rotating the {rotating_ca.side} CA. {done} members have restarted to {purpose}."
@@ -268,8 +268,8 @@ def is_restarting(state: ClusterState, member: MemberState) -> bool:
 
 def is_unready_after_update(state: ClusterState, member: MemberState) -> bool:
     """Whether the member has not recovered since it got a new spec or CA bundle. The update may be at fault."""
-    desired = state.desired
-    has_new_spec = desired.is_rolling_out and desired.hash_of(member.name) == desired.target_hash
+    applied = state.applied
+    has_new_spec = applied.is_rolling_out and applied.hash_of(member.name) == applied.target_hash
     return not _has_recovered(member) and (has_new_spec or _was_restarted_for_rotation(state, member))
 
 
@@ -279,15 +279,15 @@ def _was_restarted_for_rotation(state: ClusterState, member: MemberState) -> boo
         return False
     if state.observed.cluster.status.restart_started_at is None:
         return False
-    return member.pod is None or member.pod.is_terminating or not sides_to_restart_for(state.desired, member.pod)
+    return member.pod is None or member.pod.is_terminating or not sides_to_restart_for(state.applied, member.pod)
 
 
 def pad_raft_log(state: ClusterState) -> Plan | None:
     """Append no-op entries if clients write too little to trigger the Raft snapshots that an upgrade needs.
 
-    See `state.desired.upgrade`.
+    See `state.applied.upgrade`.
     """
-    leader, index = state.membership.leader, state.desired.log_index
+    leader, index = state.membership.leader, state.applied.log_index
     report = leader.report if leader else None
     if leader is None or report is None or not state.membership.confirmed or report.raft_applied_index >= index:
         return None

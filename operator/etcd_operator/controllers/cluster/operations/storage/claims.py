@@ -35,7 +35,7 @@ from etcd_operator.core.kube.views import Claim
 
 def record_volumes(state: ClusterState) -> Plan | None:
     """Record each member's identity on its claim, once it has responded as a member of this etcd cluster."""
-    if not state.desired.bootstrapped or not state.membership.confirmed:
+    if not state.applied.bootstrapped or not state.membership.confirmed:
         return None
     return Plan.if_any(
         step for member in state.membership.members if (step := _record_volume(state, member, {n.MEMBERS}))
@@ -47,23 +47,23 @@ def record_members_on_volumes(state: ClusterState) -> Plan | None:
 
     An EtcdCluster that later adopts the claims starts exactly these members.
     """
-    desired = state.desired
-    joining = any(desired.member_record(member).joining for member in desired.members)
-    if not desired.bootstrapped or not state.membership.confirmed or joining:
+    applied = state.applied
+    joining = any(applied.member_record(member).joining for member in applied.members)
+    if not applied.bootstrapped or not state.membership.confirmed or joining:
         return None
     return Plan.if_any(step for member in state.membership.members if (step := _record_volume(state, member, set())))
 
 
 def _record_volume(state: ClusterState, member: MemberState, deferred_keys: set[str]) -> Step | None:
     """Return the step that records the member on its claim, if needed. Changes to `deferred_keys` do not trigger it."""
-    desired = state.desired
+    applied = state.applied
     claim = member.claim
     if claim is None or claim.is_terminating or not member.healthy or not member.report:
         return None
-    wanted = volume_annotations(desired, member.name, hex_id(member.report.member_id))
-    labels = n.object_labels(desired.names.name)
+    wanted = volume_annotations(applied, member.name, hex_id(member.report.member_id))
+    labels = n.object_labels(applied.names.name)
     claim_annotations = claim.annotations
-    if has_data_of_other_cluster(claim, desired.cluster_id) or unreadable_keys(claim_annotations):
+    if has_data_of_other_cluster(claim, applied.cluster_id) or unreadable_keys(claim_annotations):
         return None
     up_to_date = all(
         claim_annotations.get(key) == value
@@ -89,7 +89,7 @@ def retire_volumes_of_removed_members(state: ClusterState) -> Plan | None:
     return Plan.if_any(
         step
         for name, claim in state.observed.objects.claims.items()
-        if (member := state.desired.names.member_of_claim(name))
+        if (member := state.applied.names.member_of_claim(name))
         and member not in {*listed, *desired_member_names(state)}
         and not claim.is_terminating
         and (step := _retire_claim(state, member, claim))
@@ -98,8 +98,8 @@ def retire_volumes_of_removed_members(state: ClusterState) -> Plan | None:
 
 def _retire_claim(state: ClusterState, member: str, claim: Claim) -> Step | None:
     record, claim_annotations = volume_records(state.observed).get(member), claim.annotations
-    same_cluster = record is not None and record.cluster_id == state.desired.cluster_id
-    should_delete, dirs = state.desired.spec.storage.deletion_policy == "Delete", unexpired_directories(state, member)
+    same_cluster = record is not None and record.cluster_id == state.applied.cluster_id
+    should_delete, dirs = state.applied.spec.storage.deletion_policy == "Delete", unexpired_directories(state, member)
     if should_delete and state.membership.has_corruption_alarm:
         return None  # The removed member may have the only correct data.
     if should_delete and not dirs:
@@ -122,7 +122,7 @@ def _retire_claim(state: ClusterState, member: str, claim: Claim) -> Step | None
 def _was_kept_only_for_old_data(state: ClusterState, claim_annotations: Mapping[str, str]) -> bool:
     """Whether a removed member's claim was kept only for its old data, and not because of the Retain policy."""
     is_removed = (
-        claim_annotations.get(n.CLUSTER_ID) == state.desired.cluster_id
+        claim_annotations.get(n.CLUSTER_ID) == state.applied.cluster_id
         and claim_annotations.get(n.MEMBER_STATE) == MEMBER_REMOVED
     )
     return is_removed and claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) in old_data(claim_annotations)

@@ -26,13 +26,13 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
 from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart, restart_blocker
 from etcd_operator.controllers.cluster.operations.storage.retention import unexpired_directories
 from etcd_operator.controllers.cluster.resources.stateful_set import claim_template_metadata, stateful_set
-from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import (
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import (
     claim_capacity,
     claim_requested_size,
     claim_template_size,
     is_undersized,
 )
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.observation import Refusal
 from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster, volume_records
@@ -52,7 +52,7 @@ INFEASIBLE_RESIZE_STATUSES = {"ControllerResizeInfeasible", "NodeResizeInfeasibl
 
 def is_expanding(state: ClusterState) -> bool:
     """Whether a claim or the claim template has yet to reach `spec.storage.size`."""
-    if not state.desired.bootstrapped:
+    if not state.applied.bootstrapped:
         return False
     return bool(_small_claims(state) or _expanding_claims(state)) or _is_template_small(state)
 
@@ -112,9 +112,9 @@ def recreate_stateful_set(state: ClusterState) -> Plan | None:
     change = f"of {_desired_size(state)}" if _is_template_small(state) else "that has the current spec.objectMetadata"
     reason = f"It will be recreated with a volume claim template {change}. Its pods keep running."
     plan = Plan.of(Delete.of(live, reason, propagation="Orphan"))
-    replacement = stateful_set(state.desired)
+    replacement = stateful_set(state.applied)
     template = replacement["spec"]["volumeClaimTemplates"][0]
-    template["metadata"] = claim_template_metadata(state.desired)
+    template["metadata"] = claim_template_metadata(state.applied)
     template["spec"]["resources"]["requests"]["storage"] = _desired_size(state)
     return with_checks(state, plan, [CheckReplacement(old=live.raw, new=replacement)])
 
@@ -124,10 +124,10 @@ def _has_outdated_claim_metadata(state: ClusterState) -> bool:
 
     Admission policies and provisioners read the metadata when a claim is created, so patching it later is not enough.
     """
-    live = state.desired.live_claim_metadata
+    live = state.applied.live_claim_metadata
     if live is None:
         return False
-    wanted = claim_template_metadata(state.desired)
+    wanted = claim_template_metadata(state.applied)
     return bool((live.get("annotations") or {}).get(SETTINGS_DIGEST) != wanted["annotations"].get(SETTINGS_DIGEST))
 
 
@@ -194,7 +194,7 @@ def describe_expansion(state: ClusterState) -> str | None:
 
 def describe_expansion_problem(state: ClusterState) -> str | None:
     """Return why the volume expansion needs the user's action, or `None` if it does not."""
-    if not state.desired.bootstrapped:
+    if not state.applied.bootstrapped:
         return None
     if stuck := _full_volume_problem(state):
         return stuck
@@ -236,7 +236,7 @@ def _full_volume_problem(state: ClusterState) -> str | None:
         if not full.is_disk_full or full.list_entry is None or unexpired_directories(state, member):
             continue
         if not _holds_only_known_data(state, member, full.member_id):
-            claim = state.desired.names.claim(member)
+            claim = state.applied.names.claim(member)
             return (
                 f"PersistentVolumeClaim {claim} is full and cannot be expanded to {_desired_size(state)}. It is not "
                 f"replaced, because it may hold more than the data of {member}. If you do not need the data, delete "
@@ -257,14 +257,14 @@ def _claims(state: ClusterState) -> dict[str, Claim]:
         for member, claim in claims.items()
         if claim is not None
         and not claim.is_terminating
-        and not has_data_of_other_cluster(claim, state.desired.cluster_id)
+        and not has_data_of_other_cluster(claim, state.applied.cluster_id)
     }
 
 
 def _small_claims(state: ClusterState) -> dict[str, Claim]:
     """Return the claims that request less than `spec.storage.size`."""
     spec = state.observed.cluster.spec
-    if not state.desired.bootstrapped:
+    if not state.applied.bootstrapped:
         return {}
     return {member: claim for member, claim in _claims(state).items() if is_undersized(claim, spec)}
 
@@ -284,7 +284,7 @@ def _expanding_claims(state: ClusterState) -> dict[str, Claim]:
 
 def _is_template_small(state: ClusterState) -> bool:
     size = claim_template_size(state.observed.stateful_set)
-    return state.desired.bootstrapped and size is not None and size < state.observed.cluster.spec.storage.size
+    return state.applied.bootstrapped and size is not None and size < state.observed.cluster.spec.storage.size
 
 
 def _expand_claim(state: ClusterState, claim: Claim) -> ExpandVolume:
@@ -308,7 +308,7 @@ def _is_safe_to_delete(state: ClusterState, member: str) -> bool:
 def _holds_only_known_data(state: ClusterState, member: str, member_id: str = "") -> bool:
     """Whether the volume is known to hold only one member's data, and that member is removed or has `member_id`."""
     record, member_list = volume_records(state.observed).get(member), state.membership.list
-    if record is None or record.cluster_id != state.desired.cluster_id or unexpired_directories(state, member):
+    if record is None or record.cluster_id != state.applied.cluster_id or unexpired_directories(state, member):
         return False
     listed = {hex_id(candidate.id) for candidate in member_list.members} if member_list else {record.member_id}
     return record.member_id not in listed - {member_id}
@@ -337,7 +337,7 @@ def cannot_expand(state: ClusterState, claim: Claim) -> bool:
 
 
 def _waits_for_spec(state: ClusterState) -> bool:
-    return bool(state.problems) or not state.desired.bootstrapped
+    return bool(state.problems) or not state.applied.bootstrapped
 
 
 def _waits_for_other_operation(state: ClusterState) -> bool:

@@ -87,7 +87,7 @@ def _pod_deletion_reason(state: ClusterState, pod: Pod, directories: str) -> str
     status = helper_status(pod, CLEANUP_CONTAINER)
     if isinstance(status, Succeeded):
         return "The old data was deleted."
-    members_by_pod = {state.desired.names.cleanup_pod(member.name): member for member in state.membership.members}
+    members_by_pod = {state.applied.names.cleanup_pod(member.name): member for member in state.membership.members}
     member = members_by_pod.get(pod.name)
     if member is None or pod.is_terminating or directories != ",".join(_directories_to_delete(state, member)):
         return "The deletion of old data is postponed."
@@ -130,9 +130,9 @@ def delete_old_data(state: ClusterState) -> Plan | None:
         directories = _directories_to_delete(state, member)
         if not directories or member.pod is None:
             continue
-        node, claim = member.pod.node, state.desired.names.claim(member.name)
+        node, claim = member.pod.node, state.applied.names.claim(member.name)
         manifest = build_cleanup_pod(
-            state.desired, member.name, directories, node=node, image=state.observed.agent_image
+            state.applied, member.name, directories, node=node, image=state.observed.agent_image
         )
         cause = _data_deletion_reason(state, state.observed.objects.claims[claim], directories)
         reason = f"Deleting old data of {member.name} ({', '.join(directories)}) on {claim}. {cause}"
@@ -151,14 +151,14 @@ def _data_deletion_reason(state: ClusterState, claim: Claim, directories: Iterab
 
 def _directories_to_delete(state: ClusterState, member: MemberState) -> tuple[str, ...]:
     """Return the directories to delete from the member's volume now. The active directory is never included."""
-    desired = state.desired
+    applied = state.applied
     claim = member.claim
     if claim is None or member.pod is None or not _is_cleanup_safe(state, member):
         return ()
-    claim_annotations, active_id = claim.annotations, desired.member_record(member.name).directory_id
+    claim_annotations, active_id = claim.annotations, applied.member_record(member.name).directory_id
     if (
         claim.is_terminating
-        or claim_annotations.get(n.CLUSTER_ID) != desired.cluster_id
+        or claim_annotations.get(n.CLUSTER_ID) != applied.cluster_id
         or claim_annotations.get(n.DIRECTORY_ID_ANNOTATION) != active_id
     ):
         return ()
@@ -174,4 +174,4 @@ def _is_cleanup_safe(state: ClusterState, target: MemberState) -> bool:
     if state.is_blocked(Scope.DATA_OPERATIONS) or find_blocker(state, Action.DELETE_OLD_DATA, exempt=exempt):
         return False
     others = (member for member in state.membership.members if member is not exempt)
-    return not any(state.desired.member_record(member.name).joining for member in others)
+    return not any(state.applied.member_record(member.name).joining for member in others)

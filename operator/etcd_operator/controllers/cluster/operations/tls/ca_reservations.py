@@ -46,7 +46,7 @@ def _is_cluster_scoped(issuer: str) -> bool:
 def ca_reservations(state: ClusterState) -> tuple[CAReservation, ...]:
     """Return the reservations for the status: the needed ones, and those whose CA the members still trust."""
     reservations: list[CAReservation] = []
-    for side in tls_sides(state.desired):
+    for side in tls_sides(state.applied):
         reservations += (
             reservation.model_copy(update={"state": _decide(state, reservation)})
             for reservation in _needed_reservations(state, side)
@@ -69,12 +69,12 @@ def probe_requests(state: ClusterState, side: Side) -> list[IssuerRequest]:
         for reservation in _published(state, side)
         if reservation.state == "Requested" and reservation.public_key is None and not _blockers(state, reservation)
     }
-    return [probe_request(state.desired, side, issuer) for issuer in _issuers(state, side) if issuer.id in unknown]
+    return [probe_request(state.applied, side, issuer) for issuer in _issuers(state, side) if issuer.id in unknown]
 
 
 def read_probe_answer(state: ClusterState, request: IssuerRequest) -> Issued | Problem:
     known = _stored_ca_of(state, request.leaf.side, request.issuer)
-    return read_answer(state.observed, state.desired, request, known_ca=known.cert_pem if known else b"")
+    return read_answer(state.observed, state.applied, request, known_ca=known.cert_pem if known else b"")
 
 
 def reservation_problem(state: ClusterState, side: Side) -> Problem | None:
@@ -142,7 +142,7 @@ def _ca_of_issuer(state: ClusterState, side: Side, issuer: IssuerReference) -> b
     if is_issuer_accepted(state.observed, side, issuer):
         stored = _stored_ca_of(state, side, issuer)
         return stored.cert_pem if stored else None
-    request = probe_request(state.desired, side, issuer)
+    request = probe_request(state.applied, side, issuer)
     answer = read_probe_answer(state, request) if request in probe_requests(state, side) else None
     return answer.ca_pem if isinstance(answer, Issued) else None
 
@@ -183,7 +183,7 @@ def _blockers(state: ClusterState, reservation: CAReservation) -> list[RivalRese
 
 def _held_keys(state: ClusterState, side: Side) -> set[str]:
     """Return the CAs for which the cluster has the private key, or a valid certificate with the operator's name."""
-    name = operator_leaf(state.desired, side).common_name
+    name = operator_leaf(state.applied, side).common_name
     return {
         public_key_digest(ca.cert_pem)
         for ca in _stored_cas(state, side)
@@ -198,14 +198,14 @@ def _held_keys(state: ClusterState, side: Side) -> set[str]:
 def _trusted_keys(state: ClusterState, side: Side) -> set[str]:
     stored = _read_ca_secret(state, side)
     bundles = (
-        trusted_bundle(state.observed, state.desired, side),
+        trusted_bundle(state.observed, state.applied, side),
         *((stored.trust_bundle, stored.dropped) if stored else ()),
     )
     return {public_key_digest(pem) for bundle in bundles if bundle for pem in bundle_certificates(bundle)}
 
 
 def _read_ca_secret(state: ClusterState, side: Side) -> StoredCA | None:
-    return parse_stored_ca(side, state.observed.objects.secret_data(ca_secret_name(state.desired, side)))
+    return parse_stored_ca(side, state.observed.objects.secret_data(ca_secret_name(state.applied, side)))
 
 
 def _stored_cas(state: ClusterState, side: Side) -> list[CA]:

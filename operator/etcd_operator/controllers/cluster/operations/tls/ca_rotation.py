@@ -57,8 +57,8 @@ PHASE_COMPLETE_MESSAGES = {
 
 def rotate_cas(state: ClusterState) -> Plan | None:
     """Advance the active CA rotation to its next phase, or start a rotation that is due."""
-    observed, desired = state.observed, state.desired
-    if not desired.bootstrapped:
+    observed, applied = state.observed, state.applied
+    if not applied.bootstrapped:
         return None
     rotating_ca = state.rotating_ca
     if rotating_ca is None:
@@ -69,7 +69,7 @@ def rotate_cas(state: ClusterState) -> Plan | None:
         return _begin(state, (rotating_ca.side,))
     if next_phase_blocker(state, rotating_ca):
         return None
-    name = ca_secret_name(desired, rotating_ca.side)
+    name = ca_secret_name(applied, rotating_ca.side)
     secret_annotations = annotations_of(observed.objects.secrets.get(name))
     rotation = {
         key: secret_annotations[key]
@@ -77,7 +77,7 @@ def rotate_cas(state: ClusterState) -> Plan | None:
         if key in secret_annotations
     }
     issued_at = observed.at.isoformat(timespec="seconds")
-    manifest = secret(desired, name, rotating_ca.advance_rotation().data, issued_at=issued_at, rotation=rotation)
+    manifest = secret(applied, name, rotating_ca.advance_rotation().data, issued_at=issued_at, rotation=rotation)
     reason = f"Rotating the {rotating_ca.side} CA. {PHASE_COMPLETE_MESSAGES[rotating_ca.phase]}"
     return Plan.of(Apply(manifest=manifest, absent=False, reason=reason))
 
@@ -86,20 +86,20 @@ def _begin(state: ClusterState, sides: tuple[Side, ...]) -> Plan | None:
     if find_blocker(state, Action.ROTATE_CA):
         return None
     for side in sides:
-        current = signing_ca(state.observed, state.desired, side)
+        current = signing_ca(state.observed, state.applied, side)
         reason = ca_rotation_reason(state, side)
         if current is None or not reason:
             continue
         if user_ca := load_provided_ca(state.observed, side):
-            return Plan.of(issuance.store_provided_ca(state.observed, state.desired, current.start_rotation(user_ca)))
-        if offered := offered_ca(state.observed, state.desired, side):
-            return Plan.of(issuance.store_issuer_ca(state.observed, state.desired, current.start_rotation(offered)))
+            return Plan.of(issuance.store_provided_ca(state.observed, state.applied, current.start_rotation(user_ca)))
+        if offered := offered_ca(state.observed, state.applied, side):
+            return Plan.of(issuance.store_issuer_ca(state.observed, state.applied, current.start_rotation(offered)))
         step = IssueCA(
-            desired=state.desired,
+            applied=state.applied,
             side=side,
             current_ca=current,
             rotation=issuance.requested_rotation(state.observed, side)
-            or issuance.last_started_rotation(state.observed, state.desired, side),
+            or issuance.last_started_rotation(state.observed, state.applied, side),
             reason=f"Rotating the {side} CA. {reason} All members will restart to trust the new CA.",
         )
         return Plan.of(step)
@@ -108,12 +108,12 @@ def _begin(state: ClusterState, sides: tuple[Side, ...]) -> Plan | None:
 
 def ca_rotation_reason(state: ClusterState, side: Side) -> str | None:
     """Return why the side's CA must be rotated, or `None` if no rotation is due."""
-    current = signing_ca(state.observed, state.desired, side)
-    if current is None or side not in tls_sides(state.desired) or not state.desired.bootstrapped:
+    current = signing_ca(state.observed, state.applied, side)
+    if current is None or side not in tls_sides(state.applied) or not state.applied.bootstrapped:
         return None
-    live = state.observed.objects.secrets.get(ca_secret_name(state.desired, side))
+    live = state.observed.objects.secrets.get(ca_secret_name(state.applied, side))
     if issuer := requested_issuer(state.observed, side):
-        offered = offered_ca(state.observed, state.desired, side)
+        offered = offered_ca(state.observed, state.applied, side)
         is_different = offered is not None and offered.cert_pem != current.newest.cert_pem
         return f"{issuer.description} signs with a different CA." if is_different else None
     source, user_ca = provided_ca_secret_name(state.observed, side), load_provided_ca(state.observed, side)
@@ -124,9 +124,9 @@ def ca_rotation_reason(state: ClusterState, side: Side) -> str | None:
         return f"Secret {source} contains a different CA." if is_different else None
     if former := annotations_of(live).get(n.PROVIDED_BY):
         return f"The spec no longer refers to Secret {former}."
-    if issuance.pending_rotation(state.observed, state.desired, side):
+    if issuance.pending_rotation(state.observed, state.applied, side):
         return "A rotation was requested."
-    info, renew_before = inspect(current.signer.cert_pem), state.desired.spec.tls.ca_renew_before
+    info, renew_before = inspect(current.signer.cert_pem), state.applied.spec.tls.ca_renew_before
     renewal_time = info.renewal_time(timedelta(seconds=renew_before.total_seconds()))
     return f"The CA expires at {info.not_after:%Y-%m-%d %H:%M} UTC." if state.observed.at >= renewal_time else None
 
@@ -141,7 +141,7 @@ def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None
         return _describe_outdated_bindings(state, rotating_ca)
     deadline = _client_deadline(state, rotating_ca.side)
     if deadline and state.observed.at < deadline:
-        name = state.desired.names.client_access
+        name = state.applied.names.client_access
         return (
             f"Clients have until {deadline:%H:%M:%S} UTC to reload Secret {name} (spec.tls.client.rotationGracePeriod)."
         )
@@ -189,9 +189,9 @@ def describe_stalled_rotation(state: ClusterState) -> str | None:
     observed, ca, rotation = state.observed, state.rotating_ca, client_rotation_status(state)
     if ca is None or rotation is None or not _waits_for_bindings(state) or _member_blocker(state, ca):
         return None
-    ca_secret = observed.objects.secrets.get(state.desired.names.client_ca)
+    ca_secret = observed.objects.secrets.get(state.applied.names.client_ca)
     phase_started_at = timestamp_or(annotations_of(ca_secret).get(n.ISSUED_AT), observed.at)
-    timeout = state.desired.spec.tls.client.binding_timeout
+    timeout = state.applied.spec.tls.client.binding_timeout
     if observed.at < phase_started_at + timedelta(seconds=timeout.total_seconds()):
         return None
     return sentences(
@@ -237,7 +237,7 @@ def _is_issued(state: ClusterState, rotating_ca: StoredCA) -> bool:
 
 
 def _leaf_secrets(state: ClusterState, side: Side) -> list[Secret | None]:
-    names, secrets = state.desired.names, state.observed.objects.secrets
+    names, secrets = state.applied.names, state.observed.objects.secrets
     secret_names = [names.peer_certificate] if side == "peer" else [names.server_certificate, names.client_access]
     clients = []
     if side == "client":
@@ -253,7 +253,7 @@ def _has_reached_phase(state: ClusterState, rotating_ca: StoredCA, member: Membe
         return False
     ca_bundle = rotating_ca.trust_bundle if rotating_ca.phase is Phase.TRUST else rotating_ca.signer.cert_pem
     # A handshake reports only the leaf, so the intermediate CAs come from the member's Secret.
-    stored = state.observed.objects.secret_data(member_leaf(state.desired, rotating_ca.side).secret)
+    stored = state.observed.objects.secret_data(member_leaf(state.applied, rotating_ca.side).secret)
     intermediates = bundle_certificates(stored.get("tls.crt", b""))[1:]
     return _is_signed_by(handshake.certificate + b"".join(intermediates), ca_bundle)
 
@@ -272,13 +272,13 @@ def _client_deadline(state: ClusterState, side: Side) -> datetime | None:
     # A missing or invalid issue time counts as now until another rule repairs it, so no grace period is cut short.
     secrets = filter(None, _leaf_secrets(state, side)[1:])
     issue_times = [timestamp_or(annotations_of(live).get(n.ISSUED_AT), state.observed.at) for live in secrets]
-    grace = state.desired.spec.tls.client.rotation_grace_period
+    grace = state.applied.spec.tls.client.rotation_grace_period
     return max(issue_times) + timedelta(seconds=grace.total_seconds()) if issue_times else None
 
 
 def describe_ca_rotation(state: ClusterState) -> str | None:
     """Describe the progress of a rotation or what delays its start. Returns `None` if none is active or due."""
-    if not state.desired.bootstrapped:
+    if not state.applied.bootstrapped:
         return None
     if rotating_ca := state.rotating_ca:
         activity = {
@@ -300,13 +300,13 @@ def certificate_expiry_warning(state: ClusterState) -> str | None:
 
     A renewal is overdue when less than half of the renewal window remains.
     """
-    observed, desired = state.observed, state.desired
-    if not desired.bootstrapped:
+    observed, applied = state.observed, state.applied
+    if not applied.bootstrapped:
         return None
-    tls = desired.spec.tls
+    tls = applied.spec.tls
     warnings = []
-    for side in tls_sides(desired):
-        if ca := signing_ca(observed, desired, side):
+    for side in tls_sides(applied):
+        if ca := signing_ca(observed, applied, side):
             subject = f"The {side} CA"
             window = tls.ca_renew_before.total_seconds()
             warnings.append(_describe_overdue_renewal(ca.signer.cert_pem, observed.at, window, subject))

@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.tls.issuer import (
     read_answer,
     requested_issuer,
 )
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
@@ -58,77 +58,77 @@ from etcd_operator.core.problem import Problem
 SKEWED_RENEWAL_LIFETIME_FRACTION = 0.9
 
 
-def issuance_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def issuance_steps(observed: Observation, applied: AppliedCluster) -> tuple[Step, ...]:
     """Return the steps for missing CAs or, if there are none, for missing, invalid or expiring certificates."""
-    if steps := _ca_steps(observed, desired):
+    if steps := _ca_steps(observed, applied):
         return steps
-    requests = [member_leaf(desired, side) for side in tls_sides(desired)]
-    return tuple(step for request in requests for step in leaf_certificate_steps(observed, desired, request, {}))
+    requests = [member_leaf(applied, side) for side in tls_sides(applied)]
+    return tuple(step for request in requests for step in leaf_certificate_steps(observed, applied, request, {}))
 
 
-def has_usable_member_certificates(observed: Observation, desired: DesiredCluster) -> bool:
+def has_usable_member_certificates(observed: Observation, applied: AppliedCluster) -> bool:
     """Whether a new pod could start with the existing certificates, even if they are due for renewal."""
-    return all(has_usable_member_certificate(observed, desired, side) for side in tls_sides(desired))
+    return all(has_usable_member_certificate(observed, applied, side) for side in tls_sides(applied))
 
 
-def has_usable_member_certificate(observed: Observation, desired: DesiredCluster, side: Side) -> bool:
-    data = observed.objects.secret_data(member_leaf(desired, side).secret)
+def has_usable_member_certificate(observed: Observation, applied: AppliedCluster, side: Side) -> bool:
+    data = observed.objects.secret_data(member_leaf(applied, side).secret)
     certificate = data.get("tls.crt", b"")
     if key_pair_problem(certificate, data.get("tls.key", b""), data.get("ca.crt", b"")):
         return False
     return not has_expired(certificate, _latest_time(observed))
 
 
-def lost_ca_secrets(observed: Observation, desired: DesiredCluster) -> tuple[str, ...]:
+def lost_ca_secrets(observed: Observation, applied: AppliedCluster) -> tuple[str, ...]:
     """Return the names of CA Secrets that are missing, invalid or overwritten while their certificates are in use.
 
     Only a rotation fixes a lost CA, because an immediate replacement would lock out everything that trusts the old CA.
     The CA of a cert-manager issuer counts as lost only if the issuer now signs with a different CA.
     """
     return tuple(
-        ca_secret_name(desired, side)
-        for side in tls_sides(desired)
-        if trusted_bundle(observed, desired, side)
-        and not signing_ca(observed, desired, side)
-        and _cached_ca_secret(observed, desired, side) is None
-        and not _may_get_trusted_ca(observed, desired, side)
+        ca_secret_name(applied, side)
+        for side in tls_sides(applied)
+        if trusted_bundle(observed, applied, side)
+        and not signing_ca(observed, applied, side)
+        and _cached_ca_secret(observed, applied, side) is None
+        and not _may_get_trusted_ca(observed, applied, side)
     )
 
 
-def _may_get_trusted_ca(observed: Observation, desired: DesiredCluster, side: Side) -> bool:
-    if offered := offered_ca(observed, desired, side):
-        return is_in_bundle(offered.cert_pem, trusted_bundle(observed, desired, side))
+def _may_get_trusted_ca(observed: Observation, applied: AppliedCluster, side: Side) -> bool:
+    if offered := offered_ca(observed, applied, side):
+        return is_in_bundle(offered.cert_pem, trusted_bundle(observed, applied, side))
     return requested_issuer(observed, side) is not None
 
 
-def _ca_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def _ca_steps(observed: Observation, applied: AppliedCluster) -> tuple[Step, ...]:
     steps: list[Step] = []
-    for side in tls_sides(desired):
-        if expired := expired_ca(observed, desired, side):
-            steps += _replace_ca(observed, desired, expired, f"Replacing the {side} CA because it has expired.")
+    for side in tls_sides(applied):
+        if expired := expired_ca(observed, applied, side):
+            steps += _replace_ca(observed, applied, expired, f"Replacing the {side} CA because it has expired.")
             continue
-        if current := signing_ca(observed, desired, side):
-            steps += _update_issuer_ca(observed, desired, current)
+        if current := signing_ca(observed, applied, side):
+            steps += _update_issuer_ca(observed, applied, current)
             continue
-        if cached_secret := _cached_ca_secret(observed, desired, side):
-            name = ca_secret_name(desired, side)
-            manifest = with_secret_metadata(observed, desired, name, cached_secret)
+        if cached_secret := _cached_ca_secret(observed, applied, side):
+            name = ca_secret_name(applied, side)
+            manifest = with_secret_metadata(observed, applied, name, cached_secret)
             reason = f"Restoring Secret {name} from the operator's memory because it was deleted or changed."
             steps.append(Apply(manifest=manifest, absent=True, reason=reason))
         elif requested_issuer(observed, side):
-            if (offered := offered_ca(observed, desired, side)) and _may_get_trusted_ca(observed, desired, side):
-                steps.append(store_issuer_ca(observed, desired, StoredCA(side=side, signer=offered)))
+            if (offered := offered_ca(observed, applied, side)) and _may_get_trusted_ca(observed, applied, side):
+                steps.append(store_issuer_ca(observed, applied, StoredCA(side=side, signer=offered)))
         elif (user_ca := load_provided_ca(observed, side)) and is_in_bundle(
-            user_ca.cert_pem, trusted_bundle(observed, desired, side)
+            user_ca.cert_pem, trusted_bundle(observed, applied, side)
         ):
-            steps.append(store_provided_ca(observed, desired, StoredCA(side=side, signer=user_ca)))
-        elif not trusted_bundle(observed, desired, side) and not provided_ca_secret_name(observed, side):
+            steps.append(store_provided_ca(observed, applied, StoredCA(side=side, signer=user_ca)))
+        elif not trusted_bundle(observed, applied, side) and not provided_ca_secret_name(observed, side):
             rotation_request, reason = requested_rotation(observed, side), f"Creating the {side} CA."
-            steps.append(IssueCA(desired=desired, side=side, rotation=rotation_request, reason=reason))
+            steps.append(IssueCA(applied=applied, side=side, rotation=rotation_request, reason=reason))
     return tuple(steps)
 
 
-def _update_issuer_ca(observed: Observation, desired: DesiredCluster, current: StoredCA) -> tuple[Step, ...]:
+def _update_issuer_ca(observed: Observation, applied: AppliedCluster, current: StoredCA) -> tuple[Step, ...]:
     """Return the steps that update the stored CA of a cert-manager issuer without a rotation.
 
     If the issuer answered with the same CA, the operator's renewed certificate is stored. The CA is replaced in one
@@ -136,17 +136,17 @@ def _update_issuer_ca(observed: Observation, desired: DesiredCluster, current: S
     rotation cannot work, because it needs healthy members and the old CA may never sign again.
     """
     side = current.side
-    offered = offered_ca(observed, desired, side)
+    offered = offered_ca(observed, applied, side)
     if offered and offered.cert_pem == current.newest.cert_pem:
-        return (store_issuer_ca(observed, desired, current.with_newest(offered)),)
+        return (store_issuer_ca(observed, applied, current.with_newest(offered)),)
     if not isinstance(current.signer, IssuerCA):
         return ()
-    if not desired.bootstrapped:
-        return _replace_ca(observed, desired, current, f"Replacing the {side} CA before the bootstrap.")
-    certificate = observed.objects.secret_data(member_leaf(desired, side).secret).get("tls.crt", b"")
+    if not applied.bootstrapped:
+        return _replace_ca(observed, applied, current, f"Replacing the {side} CA before the bootstrap.")
+    certificate = observed.objects.secret_data(member_leaf(applied, side).secret).get("tls.crt", b"")
     if has_expired(certificate, earliest_time(observed)):
         return _replace_ca(
-            observed, desired, current, f"Replacing the {side} CA because its certificates have expired."
+            observed, applied, current, f"Replacing the {side} CA because its certificates have expired."
         )
     return ()
 
@@ -156,7 +156,7 @@ def _latest_time(observed: Observation) -> datetime:
     return max(observed.at, observed.local_time or observed.at)
 
 
-def _replace_ca(observed: Observation, desired: DesiredCluster, expired: StoredCA, reason: str) -> tuple[Step, ...]:
+def _replace_ca(observed: Observation, applied: AppliedCluster, expired: StoredCA, reason: str) -> tuple[Step, ...]:
     """Replace a CA in one step, without a rotation.
 
     The replacement is the first of these that exists: the next CA of an active rotation, the user's CA, the issuer's
@@ -164,42 +164,42 @@ def _replace_ca(observed: Observation, desired: DesiredCluster, expired: StoredC
     that source provides a usable CA.
     """
     side, now = expired.side, earliest_time(observed)
-    name = ca_secret_name(desired, side)
+    name = ca_secret_name(applied, side)
     if expired.next and not has_expired(expired.next.cert_pem, now):
         manifest = with_secret_metadata(
-            observed, desired, name, observed.objects.secrets[name], expired.replace_without_rotation(expired.next).data
+            observed, applied, name, observed.objects.secrets[name], expired.replace_without_rotation(expired.next).data
         )
         return (Apply(manifest=manifest, absent=False, reason=reason),)
     if user_ca := load_provided_ca(observed, side):
-        return (store_provided_ca(observed, desired, expired.replace_without_rotation(user_ca)),)
-    if offered := offered_ca(observed, desired, side):
-        return (store_issuer_ca(observed, desired, expired.replace_without_rotation(offered)),)
+        return (store_provided_ca(observed, applied, expired.replace_without_rotation(user_ca)),)
+    if offered := offered_ca(observed, applied, side):
+        return (store_issuer_ca(observed, applied, expired.replace_without_rotation(offered)),)
     if provided_ca_secret_name(observed, side) or requested_issuer(observed, side):
         return ()
     rotation_request = requested_rotation(observed, side)
-    return (IssueCA(desired=desired, side=side, expired_ca=expired, rotation=rotation_request, reason=reason),)
+    return (IssueCA(applied=applied, side=side, expired_ca=expired, rotation=rotation_request, reason=reason),)
 
 
-def store_provided_ca(observed: Observation, desired: DesiredCluster, new_ca: StoredCA) -> Apply:
+def store_provided_ca(observed: Observation, applied: AppliedCluster, new_ca: StoredCA) -> Apply:
     """Return the step that stores the user's CA in the cluster's CA Secret, alone or next to the signing CA."""
-    name, source = ca_secret_name(desired, new_ca.side), provided_ca_secret_name(observed, new_ca.side)
+    name, source = ca_secret_name(applied, new_ca.side), provided_ca_secret_name(observed, new_ca.side)
     rotation_annotations = {PROVIDED_BY: source}
     if rotation_request := requested_rotation(observed, new_ca.side):
         rotation_annotations[rotate_annotation(new_ca.side)] = rotation_request
-    manifest = secret(desired, name, new_ca.data, issued_at=timestamp(observed.at), rotation=rotation_annotations)
+    manifest = secret(applied, name, new_ca.data, issued_at=timestamp(observed.at), rotation=rotation_annotations)
     absent = name not in observed.objects.secrets
     return Apply(manifest=manifest, absent=absent, reason=f"Using Secret {source} as the {new_ca.side} CA.")
 
 
-def store_issuer_ca(observed: Observation, desired: DesiredCluster, new_ca: StoredCA) -> Apply:
+def store_issuer_ca(observed: Observation, applied: AppliedCluster, new_ca: StoredCA) -> Apply:
     """Return the step that stores the issuer's CA in the cluster's CA Secret.
 
     The step also marks a rotation that the user requested by annotation as started.
     """
-    side, name = new_ca.side, ca_secret_name(desired, new_ca.side)
+    side, name = new_ca.side, ca_secret_name(applied, new_ca.side)
     request = requested_rotation(observed, side)
     rotation = {rotate_annotation(side): request} if request else {}
-    manifest = secret(desired, name, new_ca.data, issued_at=timestamp(observed.at), rotation=rotation)
+    manifest = secret(applied, name, new_ca.data, issued_at=timestamp(observed.at), rotation=rotation)
     if new_ca.newest.cert_pem == observed.objects.secret_data(name).get("tls.crt"):
         reason = f"The issuer still signs with the same {side} CA. Certificates are renewed, and none is revoked."
     else:
@@ -207,14 +207,14 @@ def store_issuer_ca(observed: Observation, desired: DesiredCluster, new_ca: Stor
     return Apply(manifest=manifest, absent=name not in observed.objects.secrets, reason=reason)
 
 
-def pending_rotation(observed: Observation, desired: DesiredCluster, side: Side) -> str:
+def pending_rotation(observed: Observation, applied: AppliedCluster, side: Side) -> str:
     """Return the value of the rotation request that has not been started, or "" if there is none."""
     request = requested_rotation(observed, side)
-    return request if request != last_started_rotation(observed, desired, side) else ""
+    return request if request != last_started_rotation(observed, applied, side) else ""
 
 
-def last_started_rotation(observed: Observation, desired: DesiredCluster, side: Side) -> str:
-    live = observed.objects.secrets.get(ca_secret_name(desired, side))
+def last_started_rotation(observed: Observation, applied: AppliedCluster, side: Side) -> str:
+    live = observed.objects.secrets.get(ca_secret_name(applied, side))
     return annotations_of(live).get(rotate_annotation(side), "")
 
 
@@ -223,18 +223,18 @@ def requested_rotation(observed: Observation, side: Side) -> str:
     return observed.cluster.metadata.annotations.get(rotate_annotation(side), "")
 
 
-def _cached_ca_secret(observed: Observation, desired: DesiredCluster, side: Side) -> Secret | None:
+def _cached_ca_secret(observed: Observation, applied: AppliedCluster, side: Side) -> Secret | None:
     """Return the cached copy of a deleted or changed CA Secret, if that CA is still valid and trusted."""
-    cached_secret = observed.cached_secrets.get(ca_secret_name(desired, side))
+    cached_secret = observed.cached_secrets.get(ca_secret_name(applied, side))
     if cached_secret is None or has_expired(cached_secret.data["tls.crt"], earliest_time(observed)):
         return None
     return (
-        cached_secret if is_in_bundle(cached_secret.data["tls.crt"], trusted_bundle(observed, desired, side)) else None
+        cached_secret if is_in_bundle(cached_secret.data["tls.crt"], trusted_bundle(observed, applied, side)) else None
     )
 
 
 def with_secret_metadata(
-    observed: Observation, desired: DesiredCluster, name: str, live: Secret, data: Mapping[str, bytes] | None = None
+    observed: Observation, applied: AppliedCluster, name: str, live: Secret, data: Mapping[str, bytes] | None = None
 ) -> Manifest:
     """Return the Secret with the desired metadata. It keeps its current content unless `data` is given."""
     secret_annotations = live.annotations
@@ -246,38 +246,38 @@ def with_secret_metadata(
         parse_timestamp(issued_at)
     except ValueError:
         issued_at = timestamp(observed.at)  # Without a valid time, the grace period of a CA rotation never ends.
-    return secret(desired, name, data or live.data, issued_at=issued_at, rotation=rotation)
+    return secret(applied, name, data or live.data, issued_at=issued_at, rotation=rotation)
 
 
-def client_access_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def client_access_steps(observed: Observation, applied: AppliedCluster) -> tuple[Step, ...]:
     """Return the steps for the Secret that applications mount. It has the endpoints and, with TLS, a certificate."""
-    extra = endpoint_data(desired)
-    if desired.client_tls:
-        return leaf_certificate_steps(observed, desired, client_leaf(desired), extra)
-    manifest = secret(desired, desired.names.client_access, extra, issued_at="")
-    live = observed.objects.secrets.get(desired.names.client_access)
+    extra = endpoint_data(applied)
+    if applied.client_tls:
+        return leaf_certificate_steps(observed, applied, client_leaf(applied), extra)
+    manifest = secret(applied, applied.names.client_access, extra, issued_at="")
+    live = observed.objects.secrets.get(applied.names.client_access)
     if live and is_satisfied(manifest, live.raw):
         return ()
-    reason = f"Writing the client endpoints to Secret {desired.names.client_access}."
+    reason = f"Writing the client endpoints to Secret {applied.names.client_access}."
     return (Apply(manifest=manifest, absent=live is None, reason=reason),)
 
 
 def leaf_certificate_steps(
-    observed: Observation, desired: DesiredCluster, request: LeafRequest, extra: dict[str, bytes]
+    observed: Observation, applied: AppliedCluster, request: LeafRequest, extra: dict[str, bytes]
 ) -> tuple[Step, ...]:
     """Return the step that issues a missing, invalid or expiring certificate, or corrects its Secret's other keys."""
-    signer = signing_ca(observed, desired, request.side)
+    signer = signing_ca(observed, applied, request.side)
     if signer is None:
         return ()
     extra_data = {"ca.crt": signer.trust_bundle, **extra}
     data = observed.objects.secret_data(request.secret)
-    if reason := issuance_reason(observed, desired, request, signer):
+    if reason := issuance_reason(observed, applied, request, signer):
         if isinstance(signer.signer, KeyPair):
-            step = IssueLeaf(desired=desired, request=request, ca=signer.signer, extra_data=extra_data, reason=reason)
-            return (replace(step, previous=_amendable_certificate(observed, desired, request, signer)),)
-        if isinstance(leaf := read_leaf_answer(observed, desired, request, signer, signer.signer), KeyPair):
+            step = IssueLeaf(applied=applied, request=request, ca=signer.signer, extra_data=extra_data, reason=reason)
+            return (replace(step, previous=_amendable_certificate(observed, applied, request, signer)),)
+        if isinstance(leaf := read_leaf_answer(observed, applied, request, signer, signer.signer), KeyPair):
             data = {"tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem, **extra_data}
-            manifest = secret(desired, request.secret, data, issued_at=timestamp(observed.at))
+            manifest = secret(applied, request.secret, data, issued_at=timestamp(observed.at))
             return (Apply(manifest=manifest, absent=True, reason=f"{reason} Storing the issuer's certificate."),)
         # While the issuer has not answered, still update the Secret's other entries, unless the new CA bundle would
         # reject the current certificate.
@@ -285,7 +285,7 @@ def leaf_certificate_steps(
             return ()
     if all(data.get(key) == value for key, value in extra_data.items()):
         return ()
-    manifest = secret(desired, request.secret, {**data, **extra_data}, issued_at=timestamp(observed.at))
+    manifest = secret(applied, request.secret, {**data, **extra_data}, issued_at=timestamp(observed.at))
     reason = f"Correcting the contents of Secret {request.secret}."
     if signer.phase is Phase.TRUST:
         reason = f"Adding the new {request.side} CA to Secret {request.secret}."
@@ -295,7 +295,7 @@ def leaf_certificate_steps(
 
 
 def _amendable_certificate(
-    observed: Observation, desired: DesiredCluster, request: LeafRequest, signer: StoredCA
+    observed: Observation, applied: AppliedCluster, request: LeafRequest, signer: StoredCA
 ) -> KeyPair | None:
     """Return the existing certificate and key if only the certificate's names must change.
 
@@ -310,21 +310,21 @@ def _amendable_certificate(
         return None
     info = inspect(current.cert_pem)
     same_names = replace(request, dns_names=info.dns_names, ip_addresses=info.ip_addresses)
-    return None if _replacement_reason(observed, desired, same_names, current, signer) else current
+    return None if _replacement_reason(observed, applied, same_names, current, signer) else current
 
 
 def read_leaf_answer(
-    observed: Observation, desired: DesiredCluster, leaf: LeafRequest, stored: StoredCA, signer: IssuerCA
+    observed: Observation, applied: AppliedCluster, leaf: LeafRequest, stored: StoredCA, signer: IssuerCA
 ) -> KeyPair | Problem:
     """Return the issuer's certificate if it can be stored, otherwise why not. `signer` is the signer of `stored`."""
-    answer = read_answer(observed, desired, leaf_request(desired, leaf, signer), known_ca=signer.cert_pem)
+    answer = read_answer(observed, applied, leaf_request(applied, leaf, signer), known_ca=signer.cert_pem)
     if isinstance(answer, Problem):
         return answer
     issuer = signer.issuer.description
     if answer.ca_pem != signer.cert_pem:
         message = f"{issuer} signs with a new CA. Secret {leaf.secret} gets its certificate after a CA rotation."
         return Problem(reason=Reason.CERTIFICATE_NOT_ISSUED, message=message, transient=True)
-    if _replacement_reason(observed, desired, leaf, answer.leaf, stored):
+    if _replacement_reason(observed, applied, leaf, answer.leaf, stored):
         message = (
             f"The certificate from {issuer} for Secret {leaf.secret} is already outdated. Check the issuer's clock."
         )
@@ -333,7 +333,7 @@ def read_leaf_answer(
 
 
 def issuance_reason(
-    observed: Observation, desired: DesiredCluster, request: LeafRequest, signer: StoredCA
+    observed: Observation, applied: AppliedCluster, request: LeafRequest, signer: StoredCA
 ) -> str | None:
     """Return why the certificate must be issued, or `None` if the existing one is still good."""
     live = observed.objects.secrets.get(request.secret)
@@ -341,18 +341,18 @@ def issuance_reason(
         return f"Secret {request.secret} does not exist."
     data = live.data
     current = KeyPair(cert_pem=data.get("tls.crt", b""), key_pem=data.get("tls.key", b""))
-    return _replacement_reason(observed, desired, request, current, signer)
+    return _replacement_reason(observed, applied, request, current, signer)
 
 
 def _replacement_reason(
-    observed: Observation, desired: DesiredCluster, request: LeafRequest, current: KeyPair, signer: StoredCA
+    observed: Observation, applied: AppliedCluster, request: LeafRequest, current: KeyPair, signer: StoredCA
 ) -> str | None:
     certificate, key = current.cert_pem, current.key_pem
     if problem := key_pair_problem(certificate, key, signer.signer.cert_pem):
         if signer.previous and not key_pair_problem(certificate, key, signer.previous):
             return f"Secret {request.secret} needs a certificate from the new {request.side} CA."
         return f"Secret {request.secret} is invalid: {problem}."
-    info, lifetime = inspect(certificate), timedelta(seconds=desired.spec.tls.certificate_duration.total_seconds())
+    info, lifetime = inspect(certificate), timedelta(seconds=applied.spec.tls.certificate_duration.total_seconds())
     # A certificate that is older than the operator's own is renewed. This renews all certificates after a rotation
     # request or a change of the issuer, even if the root CA stays the same.
     if isinstance(signer.signer, IssuerCA) and info.not_before < inspect(signer.signer.operator.cert_pem).not_before:
@@ -363,22 +363,22 @@ def _replacement_reason(
         common_name=request.common_name,
         desired_names={*request.dns_names, *request.ip_addresses},
         now=_latest_time(observed) if lasts_longer else earliest_time(observed),
-        renew_before=timedelta(seconds=desired.spec.tls.renew_before.total_seconds()),
+        renew_before=timedelta(seconds=applied.spec.tls.renew_before.total_seconds()),
         ca=signer.signer.cert_pem,
     )
     return f"The certificate in Secret {request.secret} {renewal}." if renewal else None
 
 
-def secret_metadata_steps(observed: Observation, desired: DesiredCluster) -> tuple[Step, ...]:
+def secret_metadata_steps(observed: Observation, applied: AppliedCluster) -> tuple[Step, ...]:
     """Return the steps that correct the labels and owners of Secrets without changing their content."""
-    names = [ca_secret_name(desired, side) for side in tls_sides(desired)]
-    names += [member_leaf(desired, side).secret for side in tls_sides(desired)]
-    names += [desired.names.client_access] if desired.client_tls else []
-    return tuple(step for name in names for step in correct_secret_metadata(observed, desired, name))
+    names = [ca_secret_name(applied, side) for side in tls_sides(applied)]
+    names += [member_leaf(applied, side).secret for side in tls_sides(applied)]
+    names += [applied.names.client_access] if applied.client_tls else []
+    return tuple(step for name in names for step in correct_secret_metadata(observed, applied, name))
 
 
-def correct_secret_metadata(observed: Observation, desired: DesiredCluster, name: str) -> tuple[Step, ...]:
+def correct_secret_metadata(observed: Observation, applied: AppliedCluster, name: str) -> tuple[Step, ...]:
     live = observed.objects.secrets.get(name)
-    if live is None or is_satisfied(wanted := with_secret_metadata(observed, desired, name, live), live.raw):
+    if live is None or is_satisfied(wanted := with_secret_metadata(observed, applied, name, live), live.raw):
         return ()
     return (Apply(manifest=wanted, absent=False, reason=f"Restoring the labels and owner of Secret {name}."),)

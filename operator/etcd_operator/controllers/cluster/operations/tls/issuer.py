@@ -13,8 +13,8 @@ from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.tls import IssuerReference
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.secrets import (
     LeafRequest,
     Side,
@@ -45,12 +45,12 @@ def requested_issuer(observed: Observation, side: Side) -> IssuerReference | Non
     return requested_tls(observed.cluster, side).issuer_ref
 
 
-def ca_request(observed: Observation, desired: DesiredCluster, side: Side) -> IssuerRequest | None:
+def ca_request(observed: Observation, applied: AppliedCluster, side: Side) -> IssuerRequest | None:
     """Describe the request for the operator's own certificate, or return `None` if no issuer may be asked.
 
     Until the reservation for the spec's issuer or provided CA is accepted, the current issuer renews the certificates.
     """
-    current = _newest_issuer_ca(observed, desired, side)
+    current = _newest_issuer_ca(observed, applied, side)
     candidates = [requested_issuer(observed, side)]
     if current and requested_tls(observed.cluster, side).mode != "Managed" and not load_provided_ca(observed, side):
         candidates.append(current.issuer)
@@ -59,23 +59,23 @@ def ca_request(observed: Observation, desired: DesiredCluster, side: Side) -> Is
         return None
     certificate = current.operator.cert_pem.decode() if current else ""
     rotation = observed.cluster.metadata.annotations.get(rotate_annotation(side), "")
-    return _request(desired, operator_leaf(desired, side), issuer, context=[certificate, rotation])
+    return _request(applied, operator_leaf(applied, side), issuer, context=[certificate, rotation])
 
 
-def probe_request(desired: DesiredCluster, side: Side, issuer: IssuerReference) -> IssuerRequest:
+def probe_request(applied: AppliedCluster, side: Side, issuer: IssuerReference) -> IssuerRequest:
     """Describe a request that reveals the issuer's CA without giving the cluster a certificate from it."""
-    return replace(_request(desired, operator_leaf(desired, side), issuer, context=["probe"]), is_probe=True)
+    return replace(_request(applied, operator_leaf(applied, side), issuer, context=["probe"]), is_probe=True)
 
 
-def leaf_request(desired: DesiredCluster, leaf: LeafRequest, signer: IssuerCA) -> IssuerRequest:
+def leaf_request(applied: AppliedCluster, leaf: LeafRequest, signer: IssuerCA) -> IssuerRequest:
     """Describe the request for a certificate from the CA that signs now."""
-    return _request(desired, leaf, signer.issuer, context=[signer.operator.cert_pem.decode()])
+    return _request(applied, leaf, signer.issuer, context=[signer.operator.cert_pem.decode()])
 
 
 def _request(
-    desired: DesiredCluster, leaf: LeafRequest, issuer: IssuerReference, *, context: list[str]
+    applied: AppliedCluster, leaf: LeafRequest, issuer: IssuerReference, *, context: list[str]
 ) -> IssuerRequest:
-    lifetime = str(desired.spec.tls.certificate_duration)
+    lifetime = str(applied.spec.tls.certificate_duration)
     return IssuerRequest(leaf=leaf, issuer=issuer, lifetime=lifetime, context=digest({"context": context}))
 
 
@@ -95,25 +95,25 @@ def live_request(observed: Observation, request: IssuerRequest) -> KubeObject | 
     return observed.certificate_requests.by_name.get(request.name(key)) if key else None
 
 
-def offered_ca(observed: Observation, desired: DesiredCluster, side: Side) -> IssuerCA | None:
+def offered_ca(observed: Observation, applied: AppliedCluster, side: Side) -> IssuerCA | None:
     """Return the CA that the spec's issuer signs with, while there is a usable answer to `ca_request`."""
-    request = ca_request(observed, desired, side)
-    answer = read_ca_answer(observed, desired, request) if request else None
+    request = ca_request(observed, applied, side)
+    answer = read_ca_answer(observed, applied, request) if request else None
     return answer if isinstance(answer, IssuerCA) else None
 
 
-def read_ca_answer(observed: Observation, desired: DesiredCluster, request: IssuerRequest) -> IssuerCA | Problem:
+def read_ca_answer(observed: Observation, applied: AppliedCluster, request: IssuerRequest) -> IssuerCA | Problem:
     """Return the CA in the answer to `ca_request`, or why there is none."""
-    current = _newest_issuer_ca(observed, desired, request.leaf.side)
+    current = _newest_issuer_ca(observed, applied, request.leaf.side)
     # `caSecretRef` describes only the spec's issuer.
     is_former = request.issuer != requested_issuer(observed, request.leaf.side)
-    answer = read_answer(observed, desired, request, known_ca=current.cert_pem if current and is_former else b"")
+    answer = read_answer(observed, applied, request, known_ca=current.cert_pem if current and is_former else b"")
     if isinstance(answer, Problem):
         return answer
     offered = IssuerCA(cert_pem=answer.ca_pem, issuer=request.issuer, operator=answer.leaf)
     # A renewal that does not extend the expiry is useless. It would be repeated at ever shorter intervals, and clients
     # would have to reload their certificates each time.
-    if current and is_renewal_due(observed, desired, current) and offered.not_after == current.not_after:
+    if current and is_renewal_due(observed, applied, current) and offered.not_after == current.not_after:
         return _failed(
             f"The {request.leaf.side} certificates cannot be renewed, because a CA of {request.issuer.description} "
             f"expires at {offered.not_after:%Y-%m-%d %H:%M} UTC. Renew that CA."
@@ -121,14 +121,14 @@ def read_ca_answer(observed: Observation, desired: DesiredCluster, request: Issu
     return offered
 
 
-def is_renewal_due(observed: Observation, desired: DesiredCluster, ca: IssuerCA) -> bool:
+def is_renewal_due(observed: Observation, applied: AppliedCluster, ca: IssuerCA) -> bool:
     """Whether the operator's certificate or the issuer's CA is about to expire."""
-    renew_before = timedelta(seconds=desired.spec.tls.renew_before.total_seconds())
+    renew_before = timedelta(seconds=applied.spec.tls.renew_before.total_seconds())
     return earliest_time(observed) >= ca.renewal_time(renew_before)
 
 
-def _newest_issuer_ca(observed: Observation, desired: DesiredCluster, side: Side) -> IssuerCA | None:
-    stored = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(desired, side)))
+def _newest_issuer_ca(observed: Observation, applied: AppliedCluster, side: Side) -> IssuerCA | None:
+    stored = parse_stored_ca(side, observed.objects.secret_data(ca_secret_name(applied, side)))
     return stored.newest if stored and isinstance(stored.newest, IssuerCA) else None
 
 
@@ -141,7 +141,7 @@ class Issued:
 
 
 def read_answer(
-    observed: Observation, desired: DesiredCluster, request: IssuerRequest, *, known_ca: bytes = b""
+    observed: Observation, applied: AppliedCluster, request: IssuerRequest, *, known_ca: bytes = b""
 ) -> Issued | Problem:
     """Return the issued certificate, or why there is none. The problem is transient while the request is pending.
 
@@ -171,7 +171,7 @@ def read_answer(
             )
         if not request.is_probe and (invalid := key_pair_problem(leaf.cert_pem, key, ca_pem)):
             return _failed(unusable, f"It is invalid: {invalid}.")
-        cause = _certificate_problem(observed, desired, request.leaf, leaf, ca_pem)
+        cause = _certificate_problem(observed, applied, request.leaf, leaf, ca_pem)
     except PKIError as error:
         cause = f"{str(error)[0].upper()}{str(error)[1:]}"
     return _failed(unusable, cause) if cause else Issued(leaf=leaf, ca_pem=ca_pem)
@@ -223,7 +223,7 @@ def _find_root(observed: Observation, side: Side, chain: bytes, live: KubeObject
 
 
 def _certificate_problem(
-    observed: Observation, desired: DesiredCluster, request: LeafRequest, leaf: KeyPair, ca_pem: bytes
+    observed: Observation, applied: AppliedCluster, request: LeafRequest, leaf: KeyPair, ca_pem: bytes
 ) -> str | None:
     """Return why the certificate is not the requested one. An issuer is free to change any part of a request."""
     if is_foreign_managed_ca(observed.names, request.side, ca_pem):
@@ -244,7 +244,7 @@ def _certificate_problem(
         common_name=request.common_name,
         desired_names={*request.dns_names, *request.ip_addresses},
         now=earliest_time(observed),
-        renew_before=timedelta(seconds=desired.spec.tls.renew_before.total_seconds()),
+        renew_before=timedelta(seconds=applied.spec.tls.renew_before.total_seconds()),
         ca=ca_pem,
     )
     return f"The certificate {difference}. Check the issuer's CA and policy." if difference else None

@@ -24,15 +24,15 @@ from etcd_operator.core.problem import sentences
 
 def report_unusable_ca(state: ClusterState) -> Report | None:
     """Report a CA whose Secret is lost or invalid."""
-    observed, desired = state.observed, state.desired
-    if lost := lost_ca_secrets(observed, desired):
+    observed, applied = state.observed, state.applied
+    if lost := lost_ca_secrets(observed, applied):
         message = sentences(
             *(f"The CA Secret {name} was deleted or replaced." for name in lost),
             "The certificates are valid, but they cannot be renewed. Restore the Secret from a backup.",
         )
         return Report(ReportKind.URGENT, Reason.CA_SECRET_LOST, message)
     if problems := provided_ca_problems(observed):
-        is_usable = all(signing_ca(observed, desired, side) for side in tls_sides(desired))
+        is_usable = all(signing_ca(observed, applied, side) for side in tls_sides(applied))
         effect = "The members keep their current CA." if is_usable else "The current CA of the members has expired."
         return Report(ReportKind.URGENT, Reason.INVALID_CA, sentences(*problems, effect))
     return None

@@ -26,15 +26,15 @@ SECRET_PROPAGATION_DELAY = timedelta(seconds=10)
 
 
 def issue_certificates(state: ClusterState) -> Plan | None:
-    return Plan.if_any(issuance_steps(state.observed, state.desired))
+    return Plan.if_any(issuance_steps(state.observed, state.applied))
 
 
 def renew_client_certificate(state: ClusterState) -> Plan | None:
     """Renew the existing default client Secret, even while a rejected write blocks `workload.publish_access`."""
-    desired = state.desired
-    if not desired.bootstrapped or desired.names.client_access not in state.observed.objects.secrets:
+    applied = state.applied
+    if not applied.bootstrapped or applied.names.client_access not in state.observed.objects.secrets:
         return None
-    return Plan.if_any(client_access_steps(state.observed, desired))
+    return Plan.if_any(client_access_steps(state.observed, applied))
 
 
 def refresh_certificates(state: ClusterState) -> Plan | None:
@@ -45,14 +45,14 @@ def refresh_certificates(state: ClusterState) -> Plan | None:
     rule compares the Secrets' issue time with the pod's creation time, so clock skew can cause that delay or an extra
     write.
     """
-    desired, issued_at = state.desired, _last_issued_at(state)
+    applied, issued_at = state.applied, _last_issued_at(state)
     fingerprint = ".".join(digest(secret.raw["data"])[:8] for secret in _mounted_secrets(state) if secret is not None)
     fingerprint += ".again" if state.observed.at - issued_at > SECRET_PROPAGATION_DELAY else ""
     reason = "The pod's certificates or CA bundle have changed."
     return Plan.if_any(
         Annotate.of(pod, reason, annotations={n.CERTIFICATES_REFRESHED: fingerprint})
         for member in state.membership.members
-        if desired.bootstrapped and (pod := member.active_pod)
+        if applied.bootstrapped and (pod := member.active_pod)
         if pod.created_at < issued_at and pod.annotations.get(n.CERTIFICATES_REFRESHED) != fingerprint
     )
 
@@ -63,7 +63,7 @@ def time_until_second_refresh(state: ClusterState) -> timedelta:
 
 
 def _mounted_secrets(state: ClusterState) -> list[Secret | None]:
-    names, secrets = state.desired.names, state.observed.objects.secrets
+    names, secrets = state.applied.names, state.observed.objects.secrets
     return [secrets.get(name) for name in (names.peer_certificate, names.server_certificate)]
 
 
@@ -82,11 +82,11 @@ def restart_all_after_ca_loss(state: ClusterState) -> Plan | None:
     quorum is lost, all members reject the operator's certificate, or the old CA has expired. After the expiry, existing
     connections may still hold a quorum, but no member can reconnect.
     """
-    desired, members = state.desired, state.membership
-    if desired.bootstrapped and desired.in_memory:
+    applied, members = state.applied, state.membership
+    if applied.bootstrapped and applied.in_memory:
         return None  # Deleting the pods would lose all data.
     outage_confirmed = members.quorum is Quorum.LOST or len(_members_rejecting_operator(state)) == len(members.members)
-    if desired.bootstrapped and not outage_confirmed and not _any_trusts_expired_ca(state):
+    if applied.bootstrapped and not outage_confirmed and not _any_trusts_expired_ca(state):
         return None
     steps = _delete_pods_with_stale_ca(state, members.members)
     return _checked_restarts(state, steps) if steps else None
@@ -95,8 +95,8 @@ def restart_all_after_ca_loss(state: ClusterState) -> Plan | None:
 def _any_trusts_expired_ca(state: ClusterState) -> bool:
     """Whether, for peers or for clients, any member trusts only a CA that was replaced because of an expiry."""
     pods = [member.active_pod for member in state.membership.members if member.active_pod]
-    for side in tls_sides(state.desired):
-        ca = signing_ca(state.observed, state.desired, side)
+    for side in tls_sides(state.applied):
+        ca = signing_ca(state.observed, state.applied, side)
         if ca is None or not ca.dropped:
             continue
         if any(trusts_only(pod, side, ca.dropped) for pod in pods):
@@ -109,7 +109,7 @@ def restart_member_with_stale_client_ca(state: ClusterState) -> Plan | None:
 
     All other pods must be ready. The readiness probe is a linearizable read, so this shows that quorum will hold.
     """
-    if state.desired.in_memory:
+    if state.applied.in_memory:
         # The data would be lost with the pod, and a member that rejects the operator cannot add a replacement.
         return None
     members = state.membership.members
@@ -142,6 +142,6 @@ def _delete_pods_with_stale_ca(state: ClusterState, members: Iterable[MemberStat
         Delete.of(member.active_pod, "It trusts a CA that no longer exists.")
         for member in members
         if member.active_pod
-        and has_disjoint_trust(state.desired, member.active_pod)
+        and has_disjoint_trust(state.applied, member.active_pod)
         and not deleted_claim(state, member)
     )

@@ -59,12 +59,12 @@ class _Needed:
 
 def sync_certificate_requests(state: ClusterState) -> Plan | None:
     """Store the keys of the needed requests, create those requests, and delete all others."""
-    observed, desired = state.observed, state.desired
+    observed, applied = state.observed, state.applied
     needed = _needed_requests(state)
     keys = {item.request.leaf.secret: issuer.request_key(observed, item.request) for item in needed}
-    key_secret = observed.objects.secrets.get(desired.names.request_keys)
+    key_secret = observed.objects.secrets.get(applied.names.request_keys)
     if keys and (key_secret is None or key_secret.data != keys):
-        return Plan.of(StoreRequestKeys(desired=desired, keys=keys, reason="Storing the keys of CertificateRequests."))
+        return Plan.of(StoreRequestKeys(applied=applied, keys=keys, reason="Storing the keys of CertificateRequests."))
     steps: list[Step] = []
     obsolete = {name: live for name, live in observed.certificate_requests.by_name.items() if is_owned(observed, live)}
     for item in needed:
@@ -72,7 +72,7 @@ def sync_certificate_requests(state: ClusterState) -> Plan | None:
         live = issuer.live_request(observed, request)
         if live is None and key and not observed.certificate_requests.list_error:
             reason = f"Requesting a certificate for Secret {request.leaf.secret} from {request.issuer.description}."
-            steps.append(RequestCertificate(desired=desired, request=request, key_pem=key, reason=reason))
+            steps.append(RequestCertificate(applied=applied, request=request, key_pem=key, reason=reason))
         elif live is not None and not _is_retry_due(state, item, live):
             obsolete.pop(live.name, None)
     steps += [Delete.of(live, "Deleting the CertificateRequests that are finished.") for live in obsolete.values()]
@@ -91,41 +91,41 @@ def _is_retry_due(state: ClusterState, item: _Needed, live: KubeObject) -> bool:
 
 def _needed_requests(state: ClusterState) -> list[_Needed]:
     needed = []
-    for side in tls_sides(state.desired):
-        stored = signing_ca(state.observed, state.desired, side)
+    for side in tls_sides(state.applied):
+        stored = signing_ca(state.observed, state.applied, side)
         leaves = _needed_leaves(state, stored) if stored else []
         needed += leaves
         for probe in ca_reservations.probe_requests(state, side):
             result = ca_reservations.read_probe_answer(state, probe)
             needed.append(_Needed(request=probe, problem=result if isinstance(result, Problem) else None))
-        request = issuer.ca_request(state.observed, state.desired, side)
+        request = issuer.ca_request(state.observed, state.applied, side)
         if request and _must_ask_for_ca(state, request, stored, leaves):
-            answer = issuer.read_ca_answer(state.observed, state.desired, request)
+            answer = issuer.read_ca_answer(state.observed, state.applied, request)
             needed.append(_Needed(request=request, problem=answer if isinstance(answer, Problem) else None))
     return needed
 
 
 def _needed_leaves(state: ClusterState, stored: StoredCA) -> list[_Needed]:
-    observed, desired, signer = state.observed, state.desired, stored.signer
+    observed, applied, signer = state.observed, state.applied, stored.signer
     if not isinstance(signer, IssuerCA) or not is_issuer_accepted(observed, stored.side, signer.issuer):
         return []
     needed = []
     for leaf in _leaves(state, stored.side):
-        if issuance.issuance_reason(observed, desired, leaf, stored):
-            answer = issuance.read_leaf_answer(observed, desired, leaf, stored, signer)
+        if issuance.issuance_reason(observed, applied, leaf, stored):
+            answer = issuance.read_leaf_answer(observed, applied, leaf, stored, signer)
             problem = answer if isinstance(answer, Problem) else None
-            needed.append(_Needed(request=issuer.leaf_request(desired, leaf, signer), problem=problem))
+            needed.append(_Needed(request=issuer.leaf_request(applied, leaf, signer), problem=problem))
     return needed
 
 
 def _leaves(state: ClusterState, side: Side) -> list[LeafRequest]:
-    desired = state.desired
-    leaves = [member_leaf(desired, side)]
-    if side == "client" and desired.bootstrapped:
+    applied = state.applied
+    leaves = [member_leaf(applied, side)]
+    if side == "client" and applied.bootstrapped:
         leaves += [
-            client_leaf(desired),
-            *(named_client_leaf(desired, item) for item in clients_with_certificates(state)),
-            *(binding_leaf(desired, identity) for identity in identities_with_certificates(state)),
+            client_leaf(applied),
+            *(named_client_leaf(applied, item) for item in clients_with_certificates(state)),
+            *(binding_leaf(applied, identity) for identity in identities_with_certificates(state)),
         ]
     return [leaf for leaf in leaves if leaf.secret not in state.observed.client_secrets.name_conflicts]
 
@@ -138,28 +138,28 @@ def _must_ask_for_ca(
     That is the case if the CA is unknown, a renewal or a requested rotation is due, or the issuer has signed another
     certificate with a different CA.
     """
-    observed, desired, side = state.observed, state.desired, request.leaf.side
+    observed, applied, side = state.observed, state.applied, request.leaf.side
     newest = stored.newest if stored else None
     if not isinstance(newest, IssuerCA) or newest.issuer != request.issuer:
         return True
-    if issuance.pending_rotation(observed, desired, side) or issuer.is_renewal_due(observed, desired, newest):
+    if issuance.pending_rotation(observed, applied, side) or issuer.is_renewal_due(observed, applied, newest):
         return True
-    ca_secret = observed.objects.secrets[ca_secret_name(desired, side)]
+    ca_secret = observed.objects.secrets[ca_secret_name(applied, side)]
     if observed.at - timestamp_or(ca_secret.annotations.get(ISSUED_AT), observed.at) < MIN_CA_REQUEST_INTERVAL:
         return False
     requests = (item.request for item in leaves if item.request.issuer == newest.issuer)
-    answers = (issuer.read_answer(observed, desired, item, known_ca=newest.cert_pem) for item in requests)
+    answers = (issuer.read_answer(observed, applied, item, known_ca=newest.cert_pem) for item in requests)
     return any(isinstance(answer, issuer.Issued) and answer.ca_pem != newest.cert_pem for answer in answers)
 
 
 def members_await_issuer(state: ClusterState) -> bool:
     """Whether a new pod could not start, because its certificate waits for an issuer or a CA reservation."""
-    observed, desired = state.observed, state.desired
-    for side in tls_sides(desired):
-        stored = signing_ca(observed, desired, side)
+    observed, applied = state.observed, state.applied
+    for side in tls_sides(applied):
+        stored = signing_ca(observed, applied, side)
         has_issuer = isinstance(stored.signer, IssuerCA) if stored else issuer.requested_issuer(observed, side)
         may_wait = has_issuer or (stored is None and ca_reservations.reservation_problem(state, side))
-        if may_wait and not issuance.has_usable_member_certificate(observed, desired, side):
+        if may_wait and not issuance.has_usable_member_certificate(observed, applied, side):
             return True
     return False
 
@@ -172,7 +172,7 @@ def wait_for_certificates(state: ClusterState) -> Plan | None:
 
 def _reservation_problems(state: ClusterState) -> list[Problem]:
     return [
-        problem for side in tls_sides(state.desired) if (problem := ca_reservations.reservation_problem(state, side))
+        problem for side in tls_sides(state.applied) if (problem := ca_reservations.reservation_problem(state, side))
     ]
 
 
@@ -183,7 +183,7 @@ def describe_request_problem(state: ClusterState) -> str | None:
     failing or pending for long, so its retry gets no grace period.
     """
     observed = state.observed
-    key_secret = observed.objects.secrets.get(state.desired.names.request_keys)
+    key_secret = observed.objects.secrets.get(state.applied.names.request_keys)
     is_retry = key_secret is not None and key_secret.age(observed.at) >= RETRY_DELAY
     failed = [problem.message for problem in _reservation_problems(state) if not problem.transient]
     overdue = []
@@ -206,4 +206,4 @@ def _awaits_rotation(state: ClusterState, item: _Needed) -> bool:
     rotating_ca, leaf = state.rotating_ca, item.request.leaf
     if rotating_ca is None or rotating_ca.next is None or rotating_ca.side != leaf.side:
         return False
-    return leaf.secret != ca_secret_name(state.desired, leaf.side) and not members_await_issuer(state)
+    return leaf.secret != ca_secret_name(state.applied, leaf.side) and not members_await_issuer(state)

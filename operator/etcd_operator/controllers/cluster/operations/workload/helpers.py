@@ -15,5 +15,5 @@ def delete_outdated_helper_pods(state: ClusterState) -> Plan | None:
         if is_owned(state.observed, pod)
         and not pod.is_terminating  # On a lost node, a repeated deletion would block all later rules.
         and not has_started(pod)
-        and has_outdated_settings(pod, helper_settings(state.desired.spec))
+        and has_outdated_settings(pod, helper_settings(state.applied.spec))
     )

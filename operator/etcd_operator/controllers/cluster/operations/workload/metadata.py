@@ -8,7 +8,7 @@ removed from the spec. On both kinds, two annotations list the keys that the ope
 from collections.abc import Mapping
 
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Plan, Step
-from etcd_operator.controllers.cluster.resources.desired import with_extra_metadata
+from etcd_operator.controllers.cluster.resources.applied import with_extra_metadata
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster, is_owned
 from etcd_operator.core.kube.names import EXTRA_ANNOTATIONS, EXTRA_LABELS, GROUP, object_labels
@@ -17,7 +17,7 @@ from etcd_operator.core.kube.views import KubeObject
 
 def sync_object_metadata(state: ClusterState) -> Plan | None:
     """Add and remove the user's labels and annotations on the claims and Secrets."""
-    objects, cluster_id = state.observed.objects, state.desired.cluster_id
+    objects, cluster_id = state.observed.objects, state.applied.cluster_id
     claims = [
         claim
         for claim in objects.claims.values()
@@ -28,7 +28,7 @@ def sync_object_metadata(state: ClusterState) -> Plan | None:
 
 
 def _metadata_step(state: ClusterState, live: KubeObject) -> Step | None:
-    wanted = with_extra_metadata(state.desired, live.kind, {})
+    wanted = with_extra_metadata(state.applied, live.kind, {})
     labels = _changes(live.labels, wanted.get("labels", {}), _listed_keys(live, EXTRA_LABELS))
     previous_annotations = {EXTRA_LABELS, EXTRA_ANNOTATIONS, *_listed_keys(live, EXTRA_ANNOTATIONS)}
     annotations = _changes(live.annotations, wanted.get("annotations", {}), previous_annotations)

@@ -44,7 +44,7 @@ def stop_copied_workloads(state: ClusterState) -> Plan | None:
     observed, names = state.observed, state.observed.names
     if state.preflight_problem is None or state.preflight_problem.reason != Reason.COPIED_DATA:
         return None
-    if observed.cluster.status.bootstrap or observed.cluster.spec.paused or state.desired.in_memory:
+    if observed.cluster.status.bootstrap or observed.cluster.spec.paused or state.applied.in_memory:
         return None
     record = observed.objects.config_maps.get(names.config_map)
     if record is None or not is_copy(record, names):
@@ -88,7 +88,7 @@ def wait_for_leftovers(state: ClusterState) -> Plan | None:
         )
     live = state.observed.stateful_set
     if live and live.is_terminating:
-        return Plan(waiting=f"Waiting for the old StatefulSet {state.desired.names.stateful_set} to be deleted.")
+        return Plan(waiting=f"Waiting for the old StatefulSet {state.applied.names.stateful_set} to be deleted.")
     terminating_claims = [name for name, claim in state.observed.objects.claims.items() if claim.is_terminating]
     if terminating_claims and not state.initialized:
         return Plan(waiting=f"Waiting for the deletion of PersistentVolumeClaim {terminating_claims[0]} to finish.")
@@ -117,7 +117,7 @@ def halt_on_conflicting_records(state: ClusterState) -> Plan | None:
 
 def restore_selector_labels(state: ClusterState) -> Plan | None:
     """Restore selector labels on member pods while scaled to zero. The StatefulSet deletes only pods it selects."""
-    names = state.desired.names
+    names = state.applied.names
     if state.observed.objects.replicas(names) != 0:
         return None
     wanted = n.selector_labels(names.name)
@@ -132,7 +132,7 @@ def initialize_cluster(state: ClusterState) -> Plan | None:
     """Create the ConfigMap before any other object, so that all later reconciles use the same bootstrap ID."""
     if state.initialized:
         return None
-    return Plan.if_any(apply_steps(state, state.observed.objects.config_maps, [config_map(state.desired)]))
+    return Plan.if_any(apply_steps(state, state.observed.objects.config_maps, [config_map(state.applied)]))
 
 
 def lower_disruption_budget(state: ClusterState) -> Plan | None:
@@ -143,7 +143,7 @@ def lower_disruption_budget(state: ClusterState) -> Plan | None:
 
 
 def _correct_budget(state: ClusterState) -> list[Step]:
-    budget = pod_disruption_budget(state.desired, desired_max_unavailable(state))
+    budget = pod_disruption_budget(state.applied, desired_max_unavailable(state))
     return apply_steps(state, state.observed.objects.disruption_budgets, [budget])
 
 
@@ -152,9 +152,9 @@ def sync_workload(state: ClusterState) -> Plan | None:
 
     A StatefulSet that only shrinks is applied at once, because the pods of removed members keep restarting until then.
     """
-    observed, desired = state.observed, state.desired
+    observed, applied = state.observed, state.applied
     prerequisites = _pod_prerequisites(state)
-    wanted = stateful_set(desired)
+    wanted = stateful_set(applied)
     if prerequisites and not _only_shrinks(observed.stateful_set, wanted):
         return Plan(steps=tuple(prerequisites))
     steps = (*prerequisites, *apply_steps(state, observed.objects.stateful_sets, [wanted]))
@@ -171,8 +171,8 @@ def _only_shrinks(live: Workload | None, wanted: n.Manifest) -> bool:
 def _pod_prerequisites(state: ClusterState) -> list[Step]:
     """Return the writes that must precede a new pod: its configuration and its DNS name."""
     objects = state.observed.objects
-    steps = apply_steps(state, objects.config_maps, [config_map(state.desired)])
-    service = peer_service(state.desired)
+    steps = apply_steps(state, objects.config_maps, [config_map(state.applied)])
+    service = peer_service(state.applied)
     if not _has_desired_spec(objects.services, service):
         steps += apply_steps(state, objects.services, [service])
     return steps
@@ -187,15 +187,15 @@ def is_pod_configuration_current(state: ClusterState) -> bool:
     """Whether new pods would start as desired. The StatefulSet's annotations may still be out of date."""
     if _pod_prerequisites(state):
         return False
-    return _has_desired_spec(state.observed.objects.stateful_sets, stateful_set(state.desired))
+    return _has_desired_spec(state.observed.objects.stateful_sets, stateful_set(state.applied))
 
 
 def sync_supporting_objects(state: ClusterState) -> Plan | None:
     """Correct what pods can start without: the PodDisruptionBudget, and metadata of Secrets and the peer Service."""
     steps = (
         *_correct_budget(state),
-        *secret_metadata_steps(state.observed, state.desired),
-        *apply_steps(state, state.observed.objects.services, [peer_service(state.desired)]),
+        *secret_metadata_steps(state.observed, state.applied),
+        *apply_steps(state, state.observed.objects.services, [peer_service(state.applied)]),
     )
     return Plan.if_any(steps)
 
@@ -210,7 +210,7 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
     reason = "The pod must load the configuration file with the bootstrap guard."
     steps = []
     for member in state.membership.members:
-        marker = state.desired.bootstrap_guard_marker(member.name)
+        marker = state.applied.bootstrap_guard_marker(member.name)
         if member.active_pod and marker and not has_bootstrap_guard(state, member):
             steps.append(Annotate.of(member.active_pod, reason, annotations={n.BOOTSTRAP_GUARD: marker}))
     return Plan.if_any(steps)
@@ -226,7 +226,7 @@ def isolate_foreign_members(state: ClusterState) -> Plan | None:
     for member in state.membership.members:
         if member.pod is None or member.report is None:
             continue
-        if state.desired.is_closed_to_clients and not member.foreign:
+        if state.applied.is_closed_to_clients and not member.foreign:
             continue
         serving = "false" if member.foreign else "true"
         if member.pod.labels.get(n.SERVING_LABEL) != serving:
@@ -241,12 +241,12 @@ def publish_access(state: ClusterState) -> Plan | None:
     Before that, the bootstrap may start over, so no client write may be acknowledged. At least one claim must also
     record the cluster ID. Only claims outlive the EtcdCluster, and their data could not be found without that record.
     """
-    observed, desired = state.observed, state.desired
-    recorded = any(record.cluster_id == desired.cluster_id for record in volume_records(observed).values())
-    if not desired.bootstrapped or not (recorded or desired.in_memory) or desired.is_closed_to_clients:
+    observed, applied = state.observed, state.applied
+    recorded = any(record.cluster_id == applied.cluster_id for record in volume_records(observed).values())
+    if not applied.bootstrapped or not (recorded or applied.in_memory) or applied.is_closed_to_clients:
         return None
-    service = client_service(desired, through_proxy=should_route_through_proxy(state))
-    steps = (*apply_steps(state, observed.objects.services, [service]), *client_access_steps(observed, desired))
+    service = client_service(applied, through_proxy=should_route_through_proxy(state))
+    steps = (*apply_steps(state, observed.objects.services, [service]), *client_access_steps(observed, applied))
     return Plan.if_any(steps)
 
 
@@ -268,7 +268,7 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
         return None
     reason = f"The StatefulSet has not created a pod for {', '.join(missing)}."
     step = Annotate.of(live, reason, annotations={n.SYNC_REQUESTED_AT: timestamp(state.observed.at)})
-    wait_plan = wait_for_members(state) if state.desired.bootstrapped else wait_for_bootstrap(state)
+    wait_plan = wait_for_members(state) if state.applied.bootstrapped else wait_for_bootstrap(state)
     return Plan(steps=(step,), is_reminder=True, waiting=wait_plan.waiting if wait_plan else "")
 
 
@@ -301,6 +301,6 @@ def desired_max_unavailable(state: ClusterState) -> int:
 
 def live_max_unavailable(state: ClusterState) -> int:
     """Return the live maxUnavailable, or 1 if it is missing or was externally changed to a percentage."""
-    live = state.observed.objects.disruption_budgets.get(state.desired.names.disruption_budget)
+    live = state.observed.objects.disruption_budgets.get(state.applied.names.disruption_budget)
     allowed = live.spec.get("maxUnavailable") if live else None
     return allowed if isinstance(allowed, int) else 1

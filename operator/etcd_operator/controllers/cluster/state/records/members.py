@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import MemberRecord
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -41,7 +41,7 @@ def read_member_records(manifest: KubeObject | None) -> MemberRecords:
 
 
 def compute_member_records(
-    observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord]
+    observed: Observation, base: AppliedCluster, volumes: Mapping[str, VolumeRecord]
 ) -> MemberRecords:
     """Compute the member records of a bootstrapped cluster. `base` supplies the initial members."""
     recorded = next((record.members for record in stored_records(observed) if record.members), {})
@@ -52,7 +52,7 @@ def compute_member_records(
 
 
 def _with_pod(
-    observed: Observation, base: DesiredCluster, name: str, record: MemberRecord, recorded: MemberRecord | None
+    observed: Observation, base: AppliedCluster, name: str, record: MemberRecord, recorded: MemberRecord | None
 ) -> MemberRecord:
     """Record which pod has the member's in-memory data, once that pod responds with the member's identity."""
     pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
@@ -65,7 +65,7 @@ def _with_pod(
 
 
 def _merge_member_sources(
-    observed: Observation, base: DesiredCluster, volumes: Mapping[str, VolumeRecord], recorded: MemberRecords
+    observed: Observation, base: AppliedCluster, volumes: Mapping[str, VolumeRecord], recorded: MemberRecords
 ) -> MemberRecords:
     etcd_list, confirmed = member_list(observed, base.cluster_id)
     by_name = {
@@ -116,7 +116,7 @@ def _updated_from_volume(
     return record
 
 
-def _member_name(base: DesiredCluster, member: Member) -> str:
+def _member_name(base: AppliedCluster, member: Member) -> str:
     """Return the member's pod name, or "" if it is not ours. An unstarted member has only a peer URL and no name."""
     host = member.peer_urls[0].rpartition("://")[2].partition(".")[0] if member.peer_urls else ""
     name = host if base.peer_url(host) in member.peer_urls else member.name
@@ -124,7 +124,7 @@ def _member_name(base: DesiredCluster, member: Member) -> str:
 
 
 def _record_from_list_entry(
-    name: str, member: Member, base: DesiredCluster, recorded: MemberRecord | None, volume: VolumeRecord | None
+    name: str, member: Member, base: AppliedCluster, recorded: MemberRecord | None, volume: VolumeRecord | None
 ) -> MemberRecord:
     member_id = hex_id(member.id)
     if not member.started and base.initial_member_id(name) == member_id:

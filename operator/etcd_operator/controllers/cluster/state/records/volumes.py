@@ -12,7 +12,7 @@ from typing import Annotated
 
 from pydantic import Field, TypeAdapter
 
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import DirectoryId
 from etcd_operator.core.backup.restore_history import format_history, validate_history
 from etcd_operator.core.kube import names as n
@@ -56,19 +56,19 @@ def volume_record(claim: Claim, member: str) -> VolumeRecord | None:
     )
 
 
-def volume_annotations(desired: DesiredCluster, member: str, member_id: str) -> dict[str, str]:
+def volume_annotations(applied: AppliedCluster, member: str, member_id: str) -> dict[str, str]:
     """Return the claim annotations that identify a member's data."""
     return {
-        n.ORIGIN: desired.names.origin,
-        n.CLUSTER_ID: desired.cluster_id,
+        n.ORIGIN: applied.names.origin,
+        n.CLUSTER_ID: applied.cluster_id,
         n.MEMBER_ID: member_id,
         n.MEMBER_STATE: MEMBER_ACTIVE,
-        n.DIRECTORY_ID_ANNOTATION: desired.member_record(member).directory_id,
-        n.MEMBERS: ",".join(desired.members),
-        n.ETCD_VERSION: desired.spec.version,
+        n.DIRECTORY_ID_ANNOTATION: applied.member_record(member).directory_id,
+        n.MEMBERS: ",".join(applied.members),
+        n.ETCD_VERSION: applied.spec.version,
         # The origin of the CAs is not recorded, because a rotation can change it.
-        n.TLS_MODES: "/".join("Managed" if tls else "Disabled" for tls in (desired.peer_tls, desired.client_tls)),
-        **({n.RESTORE_HISTORY: format_history(desired.restore_history)} if desired.restore_history else {}),
+        n.TLS_MODES: "/".join("Managed" if tls else "Disabled" for tls in (applied.peer_tls, applied.client_tls)),
+        **({n.RESTORE_HISTORY: format_history(applied.restore_history)} if applied.restore_history else {}),
     }
 
 

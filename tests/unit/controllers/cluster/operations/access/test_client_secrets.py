@@ -42,8 +42,8 @@ from support.builders import (
     edited,
     leaf_secret,
     live,
+    make_applied,
     make_ca,
-    make_desired,
     make_state,
     observation,
     with_object,
@@ -55,7 +55,7 @@ from support.manifests import secret_data
 from support.plans import only_step, plan_for
 from support.status import progressing_condition
 
-DESIRED = make_desired()
+DESIRED = make_applied()
 WEB: dict[str, Any] = {"name": "web"}
 SHOP: dict[str, Any] = {"name": "web", "namespaces": ["shop"]}
 COPY_KEY: NamespacedName = ("shop", "ns.a-client-web")

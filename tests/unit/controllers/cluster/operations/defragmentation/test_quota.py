@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.operations.defragmentation.runs import De
 from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.state.observation import Observation, RequestResult
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
-from support.builders import answer, down, make_desired, make_state, observation
+from support.builders import answer, down, make_applied, make_state, observation
 from support.plans import only_step, plan_for
 from support.status import (
     available_condition,
@@ -31,10 +31,10 @@ ALARM = "memberID:17 alarm:NOSPACE "  # a-1, whose ID is 0x11
 
 def with_db_sizes(*sizes: tuple[float, float], errors: tuple[str, ...] = (ALARM,)) -> Observation:
     """Build three members with a 2Gi quota. Each pair is a member's database size and size in use, in GiB."""
-    desired = make_desired()
+    applied = make_applied()
     answers = {
-        name: answer(desired, name, db_size=int(size * GI), db_size_in_use=int(in_use * GI), errors=errors)
-        for name, (size, in_use) in zip(desired.members, sizes, strict=True)
+        name: answer(applied, name, db_size=int(size * GI), db_size_in_use=int(in_use * GI), errors=errors)
+        for name, (size, in_use) in zip(applied.members, sizes, strict=True)
     }
     return replace(observation(), answers=answers)
 

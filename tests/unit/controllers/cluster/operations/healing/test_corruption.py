@@ -18,7 +18,7 @@ from etcd_operator.controllers.cluster.operations.healing.corruption import disa
 from etcd_operator.controllers.cluster.operations.rollout.restart import restart_blocker
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, KeyHash, MemberList
-from support.builders import answer, down, make_desired, make_state, member_list, observation
+from support.builders import answer, down, make_applied, make_state, member_list, observation
 from support.plans import only_step, plan_for
 from support.status import available_condition, degraded_condition, status_for
 
@@ -29,8 +29,8 @@ def with_alarms(
     hashes: Mapping[str, KeyHash], *errors: str, listed: MemberList | None = None, **spec: str
 ) -> Observation:
     """Build a cluster in which every member reports these alarms."""
-    desired = make_desired(**spec)
-    answers = {name: answer(desired, name, listed=listed, errors=errors) for name in desired.members}
+    applied = make_applied(**spec)
+    answers = {name: answer(applied, name, listed=listed, errors=errors) for name in applied.members}
     return replace(observation(**spec), answers=answers, hashes=hashes)  # type: ignore[arg-type]
 
 
@@ -114,7 +114,7 @@ def test_corruption_alarm_blocks_restarts() -> None:
 
 
 def test_anonymous_alarm_is_disarmed_when_hashes_match() -> None:
-    members = member_list(make_desired())
+    members = member_list(make_applied())
     left = replace(members, members=tuple(member for member in members.members if member.name != "a-1"))
     same = with_alarms({"a-0": RIGHT, "a-2": RIGHT}, "alarm:CORRUPT", listed=left, version="3.5.35")
     plan = disarm_stale_alarms(make_state(same))
@@ -136,7 +136,7 @@ def test_corrupt_member_is_kept_if_needed_for_quorum() -> None:
 
 
 def test_alarm_is_disarmed_before_replacement_is_added() -> None:
-    members = member_list(make_desired())
+    members = member_list(make_applied())
     left = replace(members, members=tuple(member for member in members.members if member.name != "a-1"))
     observed = with_alarms(ONE_DIFFERS, alarm_for(1), listed=left)
     step = only_step(observed)

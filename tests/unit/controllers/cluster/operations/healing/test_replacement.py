@@ -38,7 +38,7 @@ from support.builders import (
     edited,
     leaderless,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -60,7 +60,7 @@ from unit.controllers.cluster.operations.test_rollout import (
 from unit.controllers.cluster.operations.tls import test_ca_rotation
 from unit.controllers.cluster.operations.tls.test_ca_rotation import in_phase, with_phase_applied
 
-DESIRED = make_desired()
+DESIRED = make_applied()
 LONG_AGO = NOW - timedelta(hours=1)
 ABANDONED_MARK = "11/uid-Pod-a-1"
 NODE_NOT_READY = Placement(
@@ -325,7 +325,7 @@ def test_longest_unhealthy_member_is_removed_first() -> None:
     step = only_step(observed)
     assert step.member == "a-2"
     left = MemberList(
-        cluster_id=int(make_desired(members=5).cluster_id, 16),
+        cluster_id=int(make_applied(members=5).cluster_id, 16),
         members=tuple(item for item in ALL_MEMBERS[:5] if item.name != "a-2"),
     )
     answers = {name: replace(item, members=left) if item.members else item for name, item in observed.answers.items()}
@@ -362,7 +362,7 @@ def hung_after_restart(*, replace_after: str = "5m", members: int = 3, **how: An
     observed = simulate_restart(with_spec(observation(members=members), options=OPTIONS), "a-1")
     observed = with_spec(observed, healing={"replaceAfter": replace_after})
     state = make_state(observed)
-    assert state.desired.hash_of("a-1") == state.desired.target_hash != state.desired.template_hash
+    assert state.applied.hash_of("a-1") == state.applied.target_hash != state.applied.template_hash
     own = {key: observed.objects.pods["a-1"].metadata[key] for key in ("uid", "annotations")}
     return sync_objects(with_unhealthy_interval(with_unhealthy_member(observed, **own, **how)))
 
@@ -375,7 +375,7 @@ def test_member_hung_after_restart_is_restarted_again() -> None:
     assert marked.reason.startswith("Member a-1 has not recovered from its restart")
     known_to_work = template(observed)[n.TEMPLATE_HASH]
     observed = apply_next_plan(apply_next_plan(observed))
-    assert template(observed)[n.TEMPLATE_HASH] == make_state(observed).desired.hash_of("a-1") != known_to_work
+    assert template(observed)[n.TEMPLATE_HASH] == make_state(observed).applied.hash_of("a-1") != known_to_work
     step = only_step(observed)
     assert isinstance(step, Delete)
     assert (step.kind, step.name, step.grace_seconds) == ("Pod", "a-1", None)
@@ -449,7 +449,7 @@ def test_hung_member_does_not_block_another_replacement() -> None:
 
 
 def test_ca_rotation_does_not_spread_change_to_second_hung_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(test_ca_rotation, "PLAN", make_desired(members=5))
+    monkeypatch.setattr(test_ca_rotation, "PLAN", make_applied(members=5))
     observed = with_phase_applied(observation(members=5), in_phase("client", Phase.TRUST))
     status = observed.cluster.status.model_copy(update={"restart_started_at": LONG_AGO})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
@@ -609,7 +609,7 @@ def test_status_reports_timer_and_replacement_deadline() -> None:
     ids=["two at once", "more members pending"],
 )
 def test_learners_on_unready_nodes_are_replaced(learners: tuple[str, ...], started: bool, wanted: int) -> None:
-    observed, five = with_spec(observation(members=5), members=wanted), make_desired(members=5)
+    observed, five = with_spec(observation(members=5), members=wanted), make_applied(members=5)
     known = observed.answers["a-0"].members
     assert known is not None
     differs: dict[str, Any] = {"is_learner": True, **({} if started else {"name": "", "client_urls": ()})}

@@ -35,7 +35,7 @@ from support.builders import (
     edited,
     leaderless,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -56,7 +56,7 @@ LOG_LOST_ERROR = '{"level":"panic","msg":"tocommit(9) is out of range [lastIndex
 
 def learner(name: str, *, applied: int = 100) -> MemberProbe:
     result = answer(
-        make_desired(),
+        make_applied(),
         "a-0",
         member_id=ADDED_MEMBER_ID_BASE + NAMES.members(7).index(name),
         is_learner=True,
@@ -73,7 +73,7 @@ def test_next_learner_is_added_after_previous_one_starts() -> None:
     first = only_step(observed)
     assert isinstance(first, AddMember)
     assert (first.member, first.via_member) == ("a-3", "a-0"), "through the leader"
-    assert first.peer_url == make_desired().peer_url("a-3")
+    assert first.peer_url == make_applied().peer_url("a-3")
     plan = plan_for(with_learners(observed, "a-3"))
     assert [step.manifest["kind"] for step in plan.steps if isinstance(step, Apply)] == ["ConfigMap"]
     second = only_step(with_answer(with_learners(observed, "a-3", started=True), "a-3", learner("a-3")))
@@ -101,8 +101,8 @@ def test_joining_member_gets_full_member_list_and_new_directory() -> None:
         assert '"existing"' in files[f"{name}.yaml"]
         assert f'"/var/lib/etcd/a-peers.ns.svc.cluster.local/{own}"' in files[f"{name}.yaml"]
         for member in NAMES.members(5):
-            assert f"{member}={make_desired().peer_url(member)}" in files[f"{name}.yaml"]
-    assert f'initial-cluster: "a-0={make_desired().peer_url("a-0")}"' in files["a-0.yaml"], (
+            assert f"{member}={make_applied().peer_url(member)}" in files[f"{name}.yaml"]
+    assert f'initial-cluster: "a-0={make_applied().peer_url("a-0")}"' in files["a-0.yaml"], (
         "the other members keep their bootstrap guard"
     )
 
@@ -186,7 +186,7 @@ def with_running_learners(*, applied: int = 100, refreshed: bool = True) -> Obse
     if refreshed:
         for name in ("a-3", "a-4"):
             observed = annotated(
-                observed, "pods", name, bootstrap_guard=make_state(observed).desired.bootstrap_guard_marker(name)
+                observed, "pods", name, bootstrap_guard=make_state(observed).applied.bootstrap_guard_marker(name)
             )
     for name in NAMES.members(5):
         observed = annotated(observed, "claims", f"data-{name}", members=",".join(NAMES.members(5)))
@@ -196,7 +196,7 @@ def with_running_learners(*, applied: int = 100, refreshed: bool = True) -> Obse
 def learner_claim(name: str) -> Manifest:
     own = hex_id(ADDED_MEMBER_ID_BASE + NAMES.members(7).index(name))
     marks = {n.MEMBER_ID: own, n.DIRECTORY_ID_ANNOTATION: own}
-    manifest = claim(replace(make_desired(), members=NAMES.members(5)), name)
+    manifest = claim(replace(make_applied(), members=NAMES.members(5)), name)
     return {
         **manifest,
         "metadata": {**manifest["metadata"], "annotations": {**manifest["metadata"]["annotations"], **marks}},
@@ -247,7 +247,7 @@ def test_scale_down_starts_at_highest_ordinal_and_moves_leadership() -> None:
     assert (step.member, step.member_id) == ("a-4", 0x14)
     led_by_last = observation(members=3)
     for name in NAMES.members(3):
-        led_by_last = with_answer(led_by_last, name, answer(make_desired(), name, leader_id=0x12))
+        led_by_last = with_answer(led_by_last, name, answer(make_applied(), name, leader_id=0x12))
     step = only_step(without_member(with_spec(led_by_last, members=1), "a-1"))
     assert isinstance(step, MoveLeader)
     assert (step.member, step.via_member) == ("a-0", "a-2")
@@ -267,7 +267,7 @@ def test_stateful_set_shrinks_after_the_members_are_removed() -> None:
 def test_leader_is_removed_in_later_reconcile() -> None:
     led_by_last = observation(members=3)
     for name in NAMES.members(3):
-        led_by_last = with_answer(led_by_last, name, answer(make_desired(), name, leader_id=0x12))
+        led_by_last = with_answer(led_by_last, name, answer(make_applied(), name, leader_id=0x12))
     plan = plan_for(with_spec(led_by_last, members=1))
     assert [step.member for step in plan.steps if isinstance(step, RemoveMember)] == ["a-1"]
 
@@ -277,7 +277,7 @@ def test_unhealthy_voter_is_removed_first_and_its_pod_last() -> None:
     step = only_step(observed)
     assert isinstance(step, RemoveMember)
     assert step.member == "a-3"
-    assert make_state(without_member(observed, "a-3")).desired.replicas == 5, "a StatefulSet has no gaps"
+    assert make_state(without_member(observed, "a-3")).applied.replicas == 5, "a StatefulSet has no gaps"
 
 
 def test_voter_is_not_removed_if_needed_for_quorum() -> None:
@@ -342,7 +342,7 @@ def test_member_without_data_is_removed_and_readded(message: str) -> None:
     assert (step.member, step.member_id) == ("a-1", 0x11)
     step = only_step(without_member(observed, "a-1"))
     assert isinstance(step, AddMember)
-    assert step.peer_url == make_desired().peer_url("a-1")
+    assert step.peer_url == make_applied().peer_url("a-1")
     observed = apply_plans(with_learners(without_member(observed, "a-1"), "a-1"))
     files = observed.objects.config_maps["a-config"].raw["data"]
     assert f'"/var/lib/etcd/a-peers.ns.svc.cluster.local/{hex_id(ADDED_MEMBER_ID_BASE + 1)}"' in files["a-1.yaml"]
@@ -428,7 +428,7 @@ def test_failing_learner_pod_is_recreated_after_delay() -> None:
     young = NOW.strftime("%Y-%m-%dT%H:%M:%SZ")
     awaiting_restart = (NOW - timedelta(seconds=20)).strftime("%Y-%m-%dT%H:%M:%SZ")
     for created, gone in ((young, False), (awaiting_restart, False), (EARLIER, True)):
-        fields = {n.TEMPLATE_HASH: make_desired().template_hash}
+        fields = {n.TEMPLATE_HASH: make_applied().template_hash}
         failing = pod("a-3", state=terminated(GUARD_ERROR), ready=False, created=created, annotations=fields)
         step = next(iter(plan_for(with_object(observed, "pods", failing)).steps), None)
         assert isinstance(step, Delete) == gone

@@ -15,7 +15,7 @@ from support.builders import (
     down,
     edited,
     leaderless,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -76,10 +76,10 @@ def test_crashing_member_with_deleted_claim_is_not_restarted() -> None:
 
 
 def test_member_with_deleted_claim_is_not_restarted_for_lost_ca() -> None:
-    desired = make_desired(members=1)
+    applied = make_applied(members=1)
     old = {
-        n.TEMPLATE_HASH: desired.template_hash,
-        n.BOOTSTRAP_GUARD: desired.bootstrap_guard_marker("a-0"),
+        n.TEMPLATE_HASH: applied.template_hash,
+        n.BOOTSTRAP_GUARD: applied.bootstrap_guard_marker("a-0"),
         n.PEER_CA_DIGEST: "old",
     }
     observed = with_answer(observation(members=1), "a-0", no_response(ErrorKind.REFUSED))
@@ -145,7 +145,7 @@ def test_member_with_deleted_claim_is_not_suggested_for_recovery() -> None:
     observed = with_deleted_claims(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
     observed = without(observed, "claims", "data-a-2", "data-a-3", "data-a-4")
     assert "spec.recovery.forceFrom: a-1 to recover" in condition(observed, "Available")[1]
-    ahead = leaderless(answer(make_desired(members=5), "a-0", raft_index=120, revision=60))
+    ahead = leaderless(answer(make_applied(members=5), "a-0", raft_index=120, revision=60))
     observed = with_answer(replace(observed, agent_image="operator:1"), "a-0", ahead)
     assert recovery_source_problem(make_state(observed), "a-1") == (
         "Member a-0 has newer data (revisions 51 to 60). Its volume is being deleted and is lost when its pod stops. "

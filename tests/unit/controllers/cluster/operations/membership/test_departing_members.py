@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import Outcome, P
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
-from support.builders import NAMES, answer, make_desired, make_state, member_id, observation, pod, with_object
+from support.builders import NAMES, answer, make_applied, make_state, member_id, observation, pod, with_object
 from support.fakes.context import make_context
 from support.status import status_for
 
@@ -30,8 +30,8 @@ class SlowEtcdClient(EtcdClient):
         await asyncio.sleep(min(self._delay, limit))
         if self._delay > limit:
             raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
-        leads = member_id(make_desired(), "a-1") if asyncio.get_running_loop().time() >= self._elected else 0
-        return answer(make_desired(), endpoint.address.partition(":")[0], leader_id=leads)
+        leads = member_id(make_applied(), "a-1") if asyncio.get_running_loop().time() >= self._elected else 0
+        return answer(make_applied(), endpoint.address.partition(":")[0], leader_id=leads)
 
     async def status(self, endpoint: Endpoint, **limits: float) -> Any:
         return (await self._respond(endpoint, limits["timeout"])).status

@@ -31,7 +31,7 @@ from support.builders import (
     down,
     edited,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -94,7 +94,7 @@ def reported_members(observed: Observation) -> tuple[Member, ...]:
 
 def with_learner(observed: Observation, name: str) -> Observation:
     """Replace the member with a learner in etcd's member list."""
-    new = Member(id=NEW_ID, name="", peer_urls=(make_desired().peer_url(name),), client_urls=(), is_learner=True)
+    new = Member(id=NEW_ID, name="", peer_urls=(make_applied().peer_url(name),), client_urls=(), is_learner=True)
     return with_members(without_member(observed, name), (*reported_members(without_member(observed, name)), new))
 
 
@@ -104,7 +104,7 @@ def progressing_of(observed: Observation) -> Condition:
 
 
 def test_memory_storage_uses_sized_tmpfs_and_no_claims() -> None:
-    manifest = stateful_set(make_desired(storage=MEMORY))
+    manifest = stateful_set(make_applied(storage=MEMORY))
     assert "volumeClaimTemplates" not in manifest["spec"]
     volumes = {volume["name"]: volume for volume in manifest["spec"]["template"]["spec"]["volumes"]}
     assert volumes["data"]["emptyDir"] == {"medium": "Memory", "sizeLimit": "512Mi"}
@@ -121,7 +121,7 @@ def test_pod_uids_are_recorded_only_for_memory_storage() -> None:
         assert {member: member_record.pod for member, member_record in member_records.items()} == {
             m: f"uid-Pod-{m}" for m in NAMES.members(3)
         }
-    assert not any(member_record.pod for member_record in make_state(observation()).desired.member_records.values()), (
+    assert not any(member_record.pod for member_record in make_state(observation()).applied.member_records.values()), (
         "volumes outlive their pods"
     )
 
@@ -210,7 +210,7 @@ def test_replacement_runs_target_revision() -> None:
     assert template["kind"] == "StatefulSet"
     assert (
         template["spec"]["template"]["metadata"]["annotations"][n.TEMPLATE_HASH]
-        == make_state(observed).desired.target_hash
+        == make_state(observed).applied.target_hash
     )
     observed = with_object(observed, "stateful_sets", live(template))
     step = only_step(observed)
@@ -221,14 +221,14 @@ def test_replacement_runs_target_revision() -> None:
 def test_unverified_change_does_not_reach_other_members() -> None:
     observed = with_learner(with_answer(with_changed_option(), "a-1", no_response()), "a-1")
     observed = with_object(observed, "config_maps", live(only_step(observed).manifest))
-    desired = make_state(observed).desired
-    assert desired.hash_of("a-1") == desired.target_hash
+    applied = make_state(observed).applied
+    assert applied.hash_of("a-1") == applied.target_hash
     broken = with_answer(with_answer(observed, "a-1", no_response(ErrorKind.REFUSED)), "a-2", no_response())
     again = with_members(
         broken,
         (*(m for m in reported_members(broken) if m.name != "a-2"), replace(reported_members(observed)[-1], id=0xDEF)),
     )
-    assert make_state(again).desired.hash_of("a-2") == desired.template_hash
+    assert make_state(again).applied.hash_of("a-2") == applied.template_hash
 
 
 def test_leader_transfers_leadership_before_removal() -> None:
@@ -239,12 +239,12 @@ def test_leader_transfers_leadership_before_removal() -> None:
 
 def with_followers_restarted(observed: Observation) -> Observation:
     """Move both followers to the target revision."""
-    desired = make_state(observed).desired
-    target = desired.target_hash
-    moved = {name: replace(desired.member_record(name), template_hash=target) for name in ("a-1", "a-2")}
-    desired = replace(desired, member_records={**desired.member_records, **moved})
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
-    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
+    applied = make_state(observed).applied
+    target = applied.target_hash
+    moved = {name: replace(applied.member_record(name), template_hash=target) for name in ("a-1", "a-2")}
+    applied = replace(applied, member_records={**applied.member_records, **moved})
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(applied))))
+    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(applied))))
     for name in ("a-1", "a-2"):
         carried = {**observed.objects.pods[name].annotations, n.TEMPLATE_HASH: target}
         observed = with_pod(observed, name, annotations=carried)
@@ -269,7 +269,7 @@ def test_lost_ca_deletes_no_pods() -> None:
 
 def test_losing_all_pods_reports_data_loss_without_new_bootstrap() -> None:
     state = make_state(with_new_pods(with_reported_status(in_memory()), "a-0", "a-1", "a-2"))
-    files = config_map(state.desired)["data"].values()
+    files = config_map(state.applied)["data"].values()
     assert not any('"new"' in file for file in files)
     assert {step.kind for step in plan(state).steps if isinstance(step, Annotate)} == {"Pod"}
     condition = available_condition(state)
@@ -286,7 +286,7 @@ def test_last_member_with_data_is_reported() -> None:
 
 
 def test_retained_volumes_block_bootstrap() -> None:
-    observed = with_object(uninitialized(storage=MEMORY), "claims", claim(make_desired(), "a-0"))
+    observed = with_object(uninitialized(storage=MEMORY), "claims", claim(make_applied(), "a-0"))
     assert plan_for(observed).rule == "halt_on_conflicting_records"
     assert "data-a-0 has cluster ID" in progressing_of(observed).message
     assert progressing_of(observed).reason == "ConflictingRecords"

@@ -31,7 +31,7 @@ from support.builders import (
     edited,
     leaderless,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -185,7 +185,7 @@ def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
     unknown = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2", acceptDataLoss=True)
     for member in ("a-0", "a-1"):
         unknown = with_answer(unknown, member, no_response())
-    unknown = with_answer(unknown, "a-2", leaderless(answer(make_desired(), "a-2")))
+    unknown = with_answer(unknown, "a-2", leaderless(answer(make_applied(), "a-2")))
     assert plan_for(unknown).rule != "recover_quorum"
     assert "quorum loss is not confirmed" in (recovery_rejection_reason(make_state(unknown)) or "")
 
@@ -206,7 +206,7 @@ def test_unusable_source_is_refused_despite_accept_data_loss(asked: str, why: st
 def test_a_member_whose_directory_is_empty_is_refused() -> None:
     observed = down(observation(), "a-0")
     observed = with_pod(observed, "a-1", state=terminated(GUARD_ERROR), ready=False)
-    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_desired(), "a-2")))
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_applied(), "a-2")))
     assert "a-1 has no data to recover from. The etcd process in pod a-1 exited: the data directory is empty" in (
         recovery_source_problem(make_state(observed), "a-1") or ""
     )
@@ -229,14 +229,14 @@ def test_corrupt_member_is_not_skipped_without_accept_data_loss() -> None:
     log = '{"level":"panic","msg":"failed to open database","error":"invalid database"}'
     observed = with_pod(with_lost_quorum("a-0", forceFrom="a-2"), "a-1", state=terminated(log), ready=False)
     observed = with_pod(observed, "a-2", ready=False)
-    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_desired(), "a-2")))
+    observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_applied(), "a-2")))
     assert "a-1 may have newer data" in (recovery_rejection_reason(make_state(observed)) or "")
     assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "recover_quorum"
 
 
 def test_lagging_source_requires_accept_data_loss() -> None:
-    behind = leaderless(answer(make_desired(members=5), "a-2", raft_index=90, revision=40))
-    ahead = leaderless(answer(make_desired(members=5), "a-1", raft_index=95, revision=45))
+    behind = leaderless(answer(make_applied(members=5), "a-2", raft_index=90, revision=40))
+    ahead = leaderless(answer(make_applied(members=5), "a-1", raft_index=95, revision=45))
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
     observed = replace(observed, answers={}, agent_image="operator:1")
     observed = with_answer(with_answer(down(observed, "a-0", "a-3", "a-4"), "a-2", behind), "a-1", ahead)
@@ -255,7 +255,7 @@ def two_of_five(**recovery: Any) -> Observation:
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
     observed = down(replace(observed, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
     for name in ("a-1", "a-2"):
-        observed = with_answer(observed, name, leaderless(answer(make_desired(members=5), name)))
+        observed = with_answer(observed, name, leaderless(answer(make_applied(members=5), name)))
     return with_recovery_spec(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
 
 
@@ -276,21 +276,21 @@ def recovery(state: Any, member: str = "a-2") -> Recovery:
 
 def recovery_in_state(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...] = ("a-2",)) -> Observation:
     """Build a recovery from a-2 whose record and objects are in this state."""
-    desired = replace(with_ca_digests(make_desired()), recovery=recovery(state))
+    applied = replace(with_ca_digests(make_applied()), recovery=recovery(state))
     if state != "Stopping":
-        desired = replace(desired, members=("a-2",), member_records={"a-2": desired.member_records["a-2"]})
+        applied = replace(applied, members=("a-2",), member_records={"a-2": applied.member_records["a-2"]})
     observed = with_lost_quorum("a-0", "a-1", forceFrom="a-2")
     missing = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
     observed = without(replace(observed, answers={}), "pods", *missing)
     for claim in claims:
         observed = with_object(observed, "claims", observation().objects.claims[f"data-{claim}"].raw)
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
-    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(applied))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(applied))))
 
 
 def live_recovery_pod(*, ready: bool = False, **metadata: Any) -> Manifest:
-    desired = replace(make_desired(), recovery=recovery("ForcingNewCluster"))
-    manifest = recovery_pod(desired, recovery("ForcingNewCluster"), "operator:1")
+    applied = replace(make_applied(), recovery=recovery("ForcingNewCluster"))
+    manifest = recovery_pod(applied, recovery("ForcingNewCluster"), "operator:1")
     stored = live(manifest, **metadata)
     running = pod("a-2", ready=ready)
     return {**stored, "status": running["status"]}
@@ -512,7 +512,7 @@ def test_external_scale_up_during_recovery_is_reverted() -> None:
 def test_log_pod_uses_member_node_selector() -> None:
     selector = {"kubernetes.io/arch": "amd64"}
     manifest = recovery_log_pod(
-        make_desired(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1"
+        make_applied(podTemplate={"spec": {"nodeSelector": selector}}), recovery("Stopping"), "a-1", "o:1"
     )
     assert manifest["spec"]["nodeSelector"] == selector
     assert "affinity" not in manifest["spec"], "the pod needs no anti-affinity to members"
@@ -525,7 +525,7 @@ def test_members_stay_stopped_when_the_config_map_loses_its_annotations() -> Non
         "a-config",
         lambda live: live["metadata"].pop("annotations"),
     )
-    assert make_state(observed).desired.replicas == 0
+    assert make_state(observed).applied.replicas == 0
 
 
 def test_node_deletion_is_not_suggested_during_the_grace_period() -> None:

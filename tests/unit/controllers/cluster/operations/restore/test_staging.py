@@ -17,8 +17,8 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
     requested_restore,
 )
 from etcd_operator.controllers.cluster.operations.restore.staging import stage_restore
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
@@ -39,7 +39,7 @@ from support.builders import (
     answer,
     down,
     live,
-    make_desired,
+    make_applied,
     make_state,
     observation,
     with_object,
@@ -84,7 +84,7 @@ def apply_record(observed: Observation) -> Observation:
         (step,) = follows.steps
         assert isinstance(step, Apply)
         observed = with_object(observed, "stateful_sets", live(step.manifest))
-    for policy in network_policies(make_state(observed).desired):
+    for policy in network_policies(make_state(observed).applied):
         observed = with_object(observed, "network_policies", live(with_hash(policy)))
     return observed
 
@@ -134,7 +134,7 @@ def test_no_defragmentation_during_staging() -> None:
     """Staging and defragmentation each need space for a whole database next to the running member's log."""
     observed = staging_in_progress()
     full: dict[str, Any] = {"db_size": 2 * 2**30, "db_size_in_use": 2**30, "errors": ("memberID:17 alarm:NOSPACE ",)}
-    observed = replace(observed, answers={name: answer(make_desired(), name, **full) for name in observed.answers})
+    observed = replace(observed, answers={name: answer(make_applied(), name, **full) for name in observed.answers})
     assert plan_for(observed).rule == "wait_for_restore"
     assert {entry.type: entry.reason for entry in reported_status(observed).conditions}["Progressing"] == "Restoring"
 
@@ -300,13 +300,13 @@ def test_members_resume_if_shutdown_cannot_be_confirmed() -> None:
 def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) -> None:
     """etcd may have migrated its data to the new version before the operator records the upgrade as done."""
     observed = with_spec(shutdown_in_progress(), version="3.7.4")
-    desired = make_state(observed).desired
+    applied = make_state(observed).applied
     moved = {
-        name: replace(desired.member_records[name], template_hash=desired.target_hash)
-        for name in desired.members[:upgraded]
+        name: replace(applied.member_records[name], template_hash=applied.target_hash)
+        for name in applied.members[:upgraded]
     }
-    desired = replace(desired, member_records={**desired.member_records, **moved})
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
+    applied = replace(applied, member_records={**applied.member_records, **moved})
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(applied))))
     observed = replace(observed, answers={}, objects=replace(observed.objects, pods={}))
     for _ in range(2):  # The first step updates the StatefulSet.
         (step,) = plan_for(observed).steps
@@ -318,7 +318,7 @@ def test_cutover_uses_version_that_all_members_run(upgraded: int, version: str) 
     assert json.loads(annotations[n.CLUSTER_RECORD])["restored"]["version"] == version
     member_records = json.loads(annotations[n.CLUSTER_RECORD])["members"].values()
     assert {member_record["revision"] for member_record in member_records} == {
-        desired.target_hash if upgraded == 3 else desired.template_hash
+        applied.target_hash if upgraded == 3 else applied.template_hash
     }
 
 
@@ -389,10 +389,10 @@ def restored(**record: Any) -> Observation:
     """Build a cluster whose members run on restored data."""
     fields: dict[str, Any] = {"id": "one", "phase": "Starting", "since": BOOTSTRAP_TIME, "previous_cluster_id": "abc"}
     fields |= {"revision": 40, "latest_revision": 40}
-    desired = replace(
-        make_desired(), restored=LastRestore(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
+    applied = replace(
+        make_applied(), restored=LastRestore(**{**fields, "keys": 7, **record}), restore_history=frozenset({"one"})
     )
-    observed = _with_record(with_restore_request(observation()), desired)
+    observed = _with_record(with_restore_request(observation()), applied)
     for claim in observed.objects.claims:
         observed = annotated(observed, "claims", claim, restore_history="one")
     return observed
@@ -405,13 +405,13 @@ def with_former_data() -> Observation:
     )
 
 
-def _with_record(observed: Observation, desired: DesiredCluster) -> Observation:
-    with_ca_digests = make_state(observed).desired
-    desired = replace(
-        desired, peer_ca_digest=with_ca_digests.peer_ca_digest, client_ca_digest=with_ca_digests.client_ca_digest
+def _with_record(observed: Observation, applied: AppliedCluster) -> Observation:
+    with_ca_digests = make_state(observed).applied
+    applied = replace(
+        applied, peer_ca_digest=with_ca_digests.peer_ca_digest, client_ca_digest=with_ca_digests.client_ca_digest
     )
-    observed = with_object(observed, "config_maps", live(with_hash(config_map(desired))))
-    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
+    observed = with_object(observed, "config_maps", live(with_hash(config_map(applied))))
+    return with_object(observed, "stateful_sets", live(with_hash(stateful_set(applied))))
 
 
 def keys(*hashes: int, count: int | None = 7) -> RestoredKeys:
@@ -471,13 +471,13 @@ def test_rollback_is_refused_without_old_data() -> None:
 
 def test_restore_starts_over_when_the_cluster_catches_up_with_its_revision() -> None:
     observed = staging_in_progress()
-    before = make_state(observed).desired.restore
+    before = make_state(observed).applied.restore
     assert before is not None
     observed = replace(
         observed,
-        answers={name: answer(make_desired(), name, revision=before.revision_bump) for name in observed.answers},
+        answers={name: answer(make_applied(), name, revision=before.revision_bump) for name in observed.answers},
     )
-    after = make_state(apply_record(observed)).desired.restore
+    after = make_state(apply_record(observed)).applied.restore
     assert after is not None
     assert after.revision_bump == before.revision_bump + 1_000_000
 
@@ -497,8 +497,8 @@ def test_old_data_is_kept_until_restore_ends(state: str, goes: bool) -> None:
 
 
 def test_restore_recorded_on_claims_is_not_repeated() -> None:
-    desired = replace(make_desired(), restore_history=frozenset({"one"}))
-    assert volume_annotations(desired, "a-0", "1")[n.RESTORE_HISTORY] == "one"
+    applied = replace(make_applied(), restore_history=frozenset({"one"}))
+    assert volume_annotations(applied, "a-0", "1")[n.RESTORE_HISTORY] == "one"
     observed = annotated(with_restore_request(observation()), "claims", "data-a-0", restore_history="one")
     assert pending_restore_request(derive_state(observed)) is None
     assert (plan_for(observed).rule, progress(observed).phase) == ("record_volumes", "Completed")
@@ -532,9 +532,9 @@ def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
     )
     for minutes, begins in ((4, False), (5, True)):
         state = make_state(replace(observed, at=NOW + timedelta(minutes=minutes)))
-        state = replace(state, desired=replace(state.desired, restore=failed))
+        state = replace(state, applied=replace(state.applied, restore=failed))
         assert bool(stage_restore(state)) is begins
-    incompatible = replace(state, desired=replace(state.desired, restore=replace(failed, incompatible=True)))
+    incompatible = replace(state, applied=replace(state.applied, restore=replace(failed, incompatible=True)))
     assert not stage_restore(incompatible), "the same backup would be fetched again and again"
 
 

@@ -33,7 +33,7 @@ from support.builders import (
     edited,
     leaderless,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -93,7 +93,7 @@ def with_resized_claims(observed: Observation, *members: str, given: bool = True
 
 def with_new_stateful_set(observed: Observation) -> Observation:
     """Recreate the StatefulSet with the larger claim template."""
-    manifest = with_hash(stateful_set(make_state(without(observed, "stateful_sets")).desired))
+    manifest = with_hash(stateful_set(make_state(without(observed, "stateful_sets")).applied))
     return with_object(observed, "stateful_sets", live(manifest))
 
 
@@ -310,7 +310,7 @@ def test_member_with_full_volume_is_kept_until_others_catch_up() -> None:
 def full_learner(observed: Observation, name: str) -> Observation:
     """Replace the member with a learner that cannot start on the same full volume."""
     observed = without_member(with_full_volumes(observed, name), name)
-    learner = Member(id=0x99, name="", peer_urls=(make_desired().peer_url(name),), client_urls=(), is_learner=True)
+    learner = Member(id=0x99, name="", peer_urls=(make_applied().peer_url(name),), client_urls=(), is_learner=True)
     for member, response in observed.answers.items():
         if response.members is not None:
             listed = replace(response.members, members=(*response.members.members, learner))
@@ -436,9 +436,9 @@ def test_expansion_message_includes_replacement_progress() -> None:
 
 
 def test_claim_template_size_ignores_old_revisions() -> None:
-    desired = make_desired()
-    older = desired.spec.model_copy(update={"storage": desired.spec.storage.model_copy(update={"size": "7Gi"})})
-    manifest = stateful_set(replace(desired, other_specs={"older": older}, stateful_set_hash="older"))
+    applied = make_applied()
+    older = applied.spec.model_copy(update={"storage": applied.spec.storage.model_copy(update={"size": "7Gi"})})
+    manifest = stateful_set(replace(applied, other_specs={"older": older}, stateful_set_hash="older"))
     (claim,) = manifest["spec"]["volumeClaimTemplates"]
     assert claim["spec"]["resources"]["requests"]["storage"] == "8Gi"
 

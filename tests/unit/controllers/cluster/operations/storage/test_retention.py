@@ -22,7 +22,7 @@ from support.builders import (
     down,
     edited,
     live,
-    make_desired,
+    make_applied,
     make_state,
     no_response,
     observation,
@@ -50,7 +50,7 @@ def with_cleanup_pod(
     observed: Observation, phase: str = "Running", directories: str = "before", **metadata: Any
 ) -> Observation:
     """Add a cleanup pod for a-1 that deletes these comma-separated directories."""
-    manifest = build_cleanup_pod(make_desired(), "a-1", directories.split(","), node="node-a-1", image="operator:1")
+    manifest = build_cleanup_pod(make_applied(), "a-1", directories.split(","), node="node-a-1", image="operator:1")
     state = {"terminated": {"exitCode": 0}} if phase == "Succeeded" else {"waiting": {"message": "no such image"}}
     status = {"phase": phase, "containerStatuses": [{"name": "clean", "state": state}]}
     pod = live(manifest, **{"creationTimestamp": timestamp(NOW - timedelta(minutes=1)), **metadata})

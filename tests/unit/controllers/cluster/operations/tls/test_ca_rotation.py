@@ -46,8 +46,8 @@ from support.builders import (
     edited,
     leaf_secret,
     live,
+    make_applied,
     make_ca,
-    make_desired,
     make_state,
     no_response,
     observation,
@@ -61,7 +61,7 @@ from support.manifests import secret_data
 from support.plans import only_step, plan_for
 from support.status import degraded_condition, progressing_condition, status_for
 
-PLAN = make_desired()
+PLAN = make_applied()
 NEW_CA = generate_ca("new", NOW)
 LATER = NOW + timedelta(days=9 * 365)
 
@@ -110,7 +110,7 @@ def with_phase_applied(observed: Observation, of: StoredCA, *, restarted: bool =
     signer = "new" if of.signer == NEW_CA else of.side
     mounted = with_ca_digests(PLAN)
     digest = trust_digest(of.trust_bundle)
-    desired = (
+    applied = (
         replace(mounted, peer_ca_digest=digest) if of.side == "peer" else replace(mounted, client_ca_digest=digest)
     )
     for request in [peer_leaf(PLAN)] if of.side == "peer" else [server_leaf(PLAN), client_leaf(PLAN)]:
@@ -120,13 +120,13 @@ def with_phase_applied(observed: Observation, of: StoredCA, *, restarted: bool =
         issued_at = NOW if request == client_leaf(PLAN) else NOW - timedelta(days=1)
         manifest = secret(PLAN, request.secret, {**data, "ca.crt": of.trust_bundle}, issued_at=issued_at.isoformat())
         observed = with_object(observed, "secrets", live(manifest))
-    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(desired))))
+    observed = with_object(observed, "stateful_sets", live(with_hash(stateful_set(applied))))
     for pod in observed.objects.pods if restarted else ():
         observed = edited(
             observed,
             "pods",
             pod,
-            lambda manifest: manifest["metadata"]["annotations"].update(desired.ca_annotations),
+            lambda manifest: manifest["metadata"]["annotations"].update(applied.ca_annotations),
         )
     return with_ca(observed, of)
 

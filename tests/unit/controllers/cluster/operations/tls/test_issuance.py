@@ -26,9 +26,9 @@ from support.builders import (
     edited,
     leaf_secret,
     live,
+    make_applied,
     make_ca,
     make_ca_secret,
-    make_desired,
     make_state,
     observation,
     uninitialized,
@@ -38,11 +38,11 @@ from support.builders import (
 )
 from support.manifests import secret_data
 
-DESIRED = make_desired()
+DESIRED = make_applied()
 
 
 def steps(observed: Observation) -> tuple[Step, ...]:
-    return issuance_steps(observed, make_state(observed).desired)
+    return issuance_steps(observed, make_state(observed).applied)
 
 
 def step_summaries(observed: Observation) -> list[str]:
@@ -153,7 +153,7 @@ def test_server_certificate_covers_all_service_addresses(kind: str, named: set[s
     }
     observed = with_object(observed, "services", fields)
     assert step_summaries(observed) == ["leaf a-server"]
-    plain, request = server_leaf(DESIRED), server_leaf(make_state(observed).desired)
+    plain, request = server_leaf(DESIRED), server_leaf(make_state(observed).applied)
     assert {*request.dns_names, *request.ip_addresses} == {*plain.dns_names, *plain.ip_addresses, *named}
 
 
@@ -165,7 +165,7 @@ def test_disabled_proxy_adds_no_external_sans() -> None:
 def test_member_node_ports_add_node_addresses_without_proxy() -> None:
     observed = replace(observation(proxy={"enabled": False}, access={"memberExposure": "NodePort"}), nodes=NODES)
     assert step_summaries(observed) == ["leaf a-server"]
-    assert {"192.0.2.1", "192.0.2.2"} <= {*server_leaf(make_state(observed).desired).ip_addresses}
+    assert {"192.0.2.1", "192.0.2.2"} <= {*server_leaf(make_state(observed).applied).ip_addresses}
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_member_node_ports_add_node_addresses_without_proxy() -> None:
 )
 def test_node_sans_are_kept_while_nodes_are_unknown(nodes: tuple[Node, ...] | None) -> None:
     known = replace(observation(proxy={"enabled": False}, access={"memberExposure": "NodePort"}), nodes=NODES)
-    issued = leaf_secret(DESIRED, server_leaf(make_state(known).desired))
+    issued = leaf_secret(DESIRED, server_leaf(make_state(known).applied))
     known = with_object(known, "secrets", issued)
     assert step_summaries(known) == []
     assert step_summaries(replace(known, nodes=nodes)) == []
@@ -185,7 +185,7 @@ def test_node_sans_are_kept_while_nodes_are_unknown(nodes: tuple[Node, ...] | No
 def test_reissued_certificate_uses_status_addresses_while_nodes_are_unknown() -> None:
     fields = {"members": [{"name": "a-0", "external": "https://192.0.2.9:30000"}]}
     observed = replace(observation(access={"memberExposure": "NodePort"}, status=fields), nodes=None)
-    assert "192.0.2.9" in server_leaf(make_state(without(observed, "secrets", "a-server")).desired).ip_addresses
+    assert "192.0.2.9" in server_leaf(make_state(without(observed, "secrets", "a-server")).applied).ip_addresses
 
 
 def test_foreign_certificate_is_not_reissued_while_ca_is_missing() -> None:
@@ -292,7 +292,7 @@ def test_invalid_ca_is_diagnosed() -> None:
 
 
 def access(observed: Observation) -> tuple[Step, ...]:
-    return client_access_steps(observed, make_state(observed).desired)
+    return client_access_steps(observed, make_state(observed).applied)
 
 
 def test_applications_get_certificate_and_address_in_one_secret() -> None:

@@ -1,4 +1,4 @@
-"""The parts of access control that the `DesiredCluster` depends on. See `state.access_control` for the rest."""
+"""The parts of access control that the `AppliedCluster` depends on. See `state.access_control` for the rest."""
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.records import AccessRecord

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.volumes import VolumeRecord
 from etcd_operator.core.kube.names import MAX_MEMBERS
@@ -61,7 +61,7 @@ def _initial_member_count(
 ) -> int:
     """Return the number of initial members for which `bootstrap_id` yields `cluster_id`, or 0 if there is none."""
     for size in range(1, MAX_MEMBERS + 1):
-        candidate = DesiredCluster(
+        candidate = AppliedCluster(
             names=observed.names,
             uid=observed.cluster.metadata.uid,
             spec=spec or observed.cluster.spec,

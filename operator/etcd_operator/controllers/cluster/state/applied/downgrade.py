@@ -11,8 +11,8 @@ is read from the members' responses and is not stored.
 from dataclasses import replace
 
 from etcd_operator.api.cluster.spec import MIN_UPGRADE_VERSIONS, EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
-from etcd_operator.controllers.cluster.state.desired.upgrade import LAST_MINOR_WRITING_V2_LOG
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
+from etcd_operator.controllers.cluster.state.applied.upgrade import LAST_MINOR_WRITING_V2_LOG
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.model import MemberReport
 from etcd_operator.core.etcd.options import minor, minor_number, version_number
@@ -49,66 +49,66 @@ def downgrade_problem(running: str, requested: EtcdClusterSpec) -> str | None:
     return None
 
 
-def requested_downgrade(observed: Observation, desired: DesiredCluster) -> str | None:
+def requested_downgrade(observed: Observation, applied: AppliedCluster) -> str | None:
     """Return `spec.version` if it is an allowed downgrade of the applied version, otherwise `None`."""
-    running, requested = desired.spec.version, observed.cluster.spec
+    running, requested = applied.spec.version, observed.cluster.spec
     is_allowed = is_downgrade(running, requested.version) and not downgrade_problem(running, requested)
-    return requested.version if desired.bootstrapped and is_allowed else None
+    return requested.version if applied.bootstrapped and is_allowed else None
 
 
-def has_downgraded_member(desired: DesiredCluster) -> bool:
+def has_downgraded_member(applied: AppliedCluster) -> bool:
     """Whether any member is assigned an older minor version than the applied one."""
-    return any(is_downgrade(desired.spec.version, _assigned_version(desired, member)) for member in desired.members)
+    return any(is_downgrade(applied.spec.version, _assigned_version(applied, member)) for member in applied.members)
 
 
-def with_downgraded_log_version(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+def with_downgraded_log_version(observed: Observation, applied: AppliedCluster) -> AppliedCluster:
     """Set `log_version` during a downgrade to 3.5. What 3.5 writes stays in the Raft log even after a cancellation."""
-    versions = (requested_downgrade(observed, desired), *(_assigned_version(desired, name) for name in desired.members))
+    versions = (requested_downgrade(observed, applied), *(_assigned_version(applied, name) for name in applied.members))
     for version in filter(None, versions):
-        if is_downgrade(desired.spec.version, version) and minor_number(version) == LAST_MINOR_WRITING_V2_LOG:
-            return replace(desired, log_version=version)
-    return desired
+        if is_downgrade(applied.spec.version, version) and minor_number(version) == LAST_MINOR_WRITING_V2_LOG:
+            return replace(applied, log_version=version)
+    return applied
 
 
-def can_target_older_version(observed: Observation, desired: DesiredCluster, version: str) -> bool:
+def can_target_older_version(observed: Observation, applied: AppliedCluster, version: str) -> bool:
     """Whether the rolling restart to the older `version` can begin or continue.
 
     The restart begins when etcd has migrated the storage of all members. It continues while members are down, unless
     etcd has raised the cluster version again. That happens if the only downgraded member is replaced.
     """
-    if not has_downgraded_member(desired):
-        return all(_is_prepared(observed, desired, member, version) for member in desired.members)
-    leaders = (report for report in _reports(observed, desired) if report.is_leader)
-    return not any(minor(leader.storage_version or "") == minor(desired.spec.version) for leader in leaders)
+    if not has_downgraded_member(applied):
+        return all(_is_prepared(observed, applied, member, version) for member in applied.members)
+    leaders = (report for report in _reports(observed, applied) if report.is_leader)
+    return not any(minor(leader.storage_version or "") == minor(applied.spec.version) for leader in leaders)
 
 
-def member_downgrade_blocker(observed: Observation, desired: DesiredCluster, member: str) -> str | None:
+def member_downgrade_blocker(observed: Observation, applied: AppliedCluster, member: str) -> str | None:
     """Return why the member cannot be assigned the target hash yet, or `None` if it can."""
-    version = desired.with_spec_of(desired.target_hash).spec.version
-    if not is_downgrade(desired.spec.version, version) or not is_downgrade(_assigned_version(desired, member), version):
+    version = applied.with_spec_of(applied.target_hash).spec.version
+    if not is_downgrade(applied.spec.version, version) or not is_downgrade(_assigned_version(applied, member), version):
         return None
-    if desired.is_restoring:  # The backup may be too new for the older version.
+    if applied.is_restoring:  # The backup may be too new for the older version.
         return "The downgrade continues after the restore."
-    if not _is_prepared(observed, desired, member, version):
+    if not _is_prepared(observed, applied, member, version):
         return f"etcd has not migrated its storage to {minor(version)}."
     return None
 
 
-def _is_prepared(observed: Observation, desired: DesiredCluster, member: str, version: str) -> bool:
+def _is_prepared(observed: Observation, applied: AppliedCluster, member: str, version: str) -> bool:
     """Whether the member's storage is migrated, and etcd will not migrate it back."""
     answer = observed.answers.get(member)
     report = answer.status if answer else None
     if report is None or minor(report.storage_version or report.version) != minor(version):
         return False
-    reports = _reports(observed, desired)
+    reports = _reports(observed, applied)
     is_enabled = all(minor(other.downgrade_target or "") == minor(version) for other in reports)
     return is_enabled or any(minor(other.version) == minor(version) for other in reports)
 
 
-def _reports(observed: Observation, desired: DesiredCluster) -> list[MemberReport]:
-    answers = (observed.answers.get(member) for member in desired.members)
+def _reports(observed: Observation, applied: AppliedCluster) -> list[MemberReport]:
+    answers = (observed.answers.get(member) for member in applied.members)
     return [answer.status for answer in answers if answer and answer.status]
 
 
-def _assigned_version(desired: DesiredCluster, member: str) -> str:
-    return desired.other_specs.get(desired.hash_of(member), desired.spec).version
+def _assigned_version(applied: AppliedCluster, member: str) -> str:
+    return applied.other_specs.get(applied.hash_of(member), applied.spec).version

@@ -8,7 +8,7 @@ The upgrade to 3.7 can need an extra rolling restart that makes every member sav
 """
 
 from etcd_operator.api.cluster.spec import MIN_UPGRADE_VERSIONS, EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import BootstrapProof
 from etcd_operator.core.etcd.options import minor_number, version_number
@@ -25,10 +25,10 @@ FIRST_MINOR_REJECTING_V2_LOG, LAST_MINOR_WRITING_V2_LOG = (3, 7), (3, 5)
 UPGRADE_SNAPSHOT_ENTRIES = 100
 
 
-def log_version_after(desired: DesiredCluster, after: str) -> str:
-    """Return the value of `DesiredCluster.log_version` once all members run version `after`."""
-    before = desired.spec.version
-    return before if minor_number(before) == LAST_MINOR_WRITING_V2_LOG != minor_number(after) else desired.log_version
+def log_version_after(applied: AppliedCluster, after: str) -> str:
+    """Return the value of `AppliedCluster.log_version` once all members run version `after`."""
+    before = applied.spec.version
+    return before if minor_number(before) == LAST_MINOR_WRITING_V2_LOG != minor_number(after) else applied.log_version
 
 
 def log_version_of_adopted(evidence: BootstrapProof, version: str) -> str:
@@ -40,9 +40,9 @@ def log_version_of_adopted(evidence: BootstrapProof, version: str) -> str:
     return "{}.{}".format(*LAST_MINOR_WRITING_V2_LOG) if evidence.cluster_id and minor_number(version) == older else ""
 
 
-def needs_snapshot_restart(desired: DesiredCluster, requested: EtcdClusterSpec) -> bool:
+def needs_snapshot_restart(applied: AppliedCluster, requested: EtcdClusterSpec) -> bool:
     """Whether the members must restart on their current version before the target version can read their logs."""
-    return bool(desired.log_version) and minor_number(requested.version) == FIRST_MINOR_REJECTING_V2_LOG
+    return bool(applied.log_version) and minor_number(requested.version) == FIRST_MINOR_REJECTING_V2_LOG
 
 
 def with_frequent_snapshots(spec: EtcdClusterSpec) -> EtcdClusterSpec:
@@ -64,42 +64,42 @@ def without_frequent_snapshots(running: EtcdClusterSpec, requested: EtcdClusterS
     return running.model_copy(update={"options": options})
 
 
-def snapshot_target_index(observed: Observation, desired: DesiredCluster) -> int:
+def snapshot_target_index(observed: Observation, applied: AppliedCluster) -> int:
     """Return the applied index at which every member has a snapshot of its current log, or 0 if unknown.
 
     etcd saves a snapshot when it has applied more than snapshot-count entries since the last one (shouldSnapshotToDisk,
     server/etcdserver/server.go).
     """
-    indexes = _applied_indexes(observed, desired)
+    indexes = _applied_indexes(observed, applied)
     return max(indexes) + UPGRADE_SNAPSHOT_ENTRIES + 1 if indexes else 0
 
 
-def has_saved_snapshots(observed: Observation, desired: DesiredCluster, index: int) -> bool:
+def has_saved_snapshots(observed: Observation, applied: AppliedCluster, index: int) -> bool:
     """Whether all members have applied `index`, a result of `snapshot_target_index`."""
-    indexes = _applied_indexes(observed, desired)
+    indexes = _applied_indexes(observed, applied)
     return index > 0 and bool(indexes) and min(indexes) >= index
 
 
-def _applied_indexes(observed: Observation, desired: DesiredCluster) -> list[int]:
+def _applied_indexes(observed: Observation, applied: AppliedCluster) -> list[int]:
     """Return the applied index of every member, or [] if any member did not report it."""
-    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
+    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in applied.members]
     return [report.raft_applied_index for report in reports if report] if all(reports) else []
 
 
 def storage_version_wait_message(
-    observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec
+    observed: Observation, applied: AppliedCluster, requested: EtcdClusterSpec
 ) -> str | None:
     """Return a message if the upgrade to 3.7 waits for etcd to raise the storage version, otherwise `None`."""
-    if not needs_snapshot_restart(desired, requested) or is_storage_version_current(observed, desired):
+    if not needs_snapshot_restart(applied, requested) or is_storage_version_current(observed, applied):
         return None
-    major, minor = minor_number(desired.spec.version)
+    major, minor = minor_number(applied.spec.version)
     return f"The members restart after etcd has migrated the storage of all members to {major}.{minor}."
 
 
-def is_storage_version_current(observed: Observation, desired: DesiredCluster) -> bool:
+def is_storage_version_current(observed: Observation, applied: AppliedCluster) -> bool:
     """Whether every member's storage version matches the running version. etcd raises it after the cluster version."""
-    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
-    minor = minor_number(desired.spec.version)
+    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in applied.members]
+    minor = minor_number(applied.spec.version)
     return all(
         report and report.storage_version and minor_number(report.storage_version) == minor for report in reports
     )
@@ -129,17 +129,17 @@ def upgrade_problem(observed: Observation, running: EtcdClusterSpec, new_spec: E
     return None
 
 
-def version_mismatch(observed: Observation, desired: DesiredCluster) -> str | None:
+def version_mismatch(observed: Observation, applied: AppliedCluster) -> str | None:
     """Describe a member that has the target spec but reports another version, or return `None` if there is none.
 
     An image with another minor version does not start (see `etcd_command`), so this finds other patch releases.
     """
-    spec = desired.with_spec_of(desired.target_hash).spec
-    for member in desired.members:
+    spec = applied.with_spec_of(applied.target_hash).spec
+    for member in applied.members:
         pod, answer = observed.objects.pods.get(member), observed.answers.get(member)
         if pod is None or answer is None or answer.status is None:
             continue
-        has_target = pod.annotations.get(TEMPLATE_HASH) == desired.target_hash
+        has_target = pod.annotations.get(TEMPLATE_HASH) == applied.target_hash
         if has_target and version_number(answer.status.version) != version_number(spec.version):
             return (
                 f"Member {member} runs etcd {answer.status.version} from image {spec.image.reference(spec.version)}, "
@@ -159,21 +159,21 @@ def adoption_problem(requested: EtcdClusterSpec, adopted: EtcdClusterSpec) -> st
     )
 
 
-def newest_assigned_spec(desired: DesiredCluster) -> EtcdClusterSpec:
+def newest_assigned_spec(applied: AppliedCluster) -> EtcdClusterSpec:
     """Return the spec with the newest etcd version among the applied spec and those assigned to members."""
-    specs = [desired.with_spec_of(desired.hash_of(member)).spec for member in desired.members]
-    return max((desired.spec, *specs), key=lambda spec: version_number(spec.version))
+    specs = [applied.with_spec_of(applied.hash_of(member)).spec for member in applied.members]
+    return max((applied.spec, *specs), key=lambda spec: version_number(spec.version))
 
 
-def must_finish_upgrade(observed: Observation, desired: DesiredCluster, requested: EtcdClusterSpec) -> bool:
+def must_finish_upgrade(observed: Observation, applied: AppliedCluster, requested: EtcdClusterSpec) -> bool:
     """Whether the requested version would revert an unfinished upgrade that etcd no longer allows to be reverted.
 
     etcd raises the cluster version a few seconds after the last member runs the newer version, even if it is unready.
     """
-    minor = minor_number(newest_assigned_spec(desired).version)
-    if minor_number(desired.spec.version) >= minor or minor_number(requested.version) >= minor:
+    minor = minor_number(newest_assigned_spec(applied).version)
+    if minor_number(applied.spec.version) >= minor or minor_number(requested.version) >= minor:
         return False
-    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in desired.members]
+    reports = [answer.status if (answer := observed.answers.get(member)) else None for member in applied.members]
     storage_upgraded = any(
         report and report.storage_version and minor_number(report.storage_version) == minor for report in reports
     )

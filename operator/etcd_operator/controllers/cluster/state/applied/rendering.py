@@ -17,14 +17,14 @@ from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.limits import EXTRA_OPTIONS_LIMIT, TOO_LARGE
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import render_settings
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
 from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
 from etcd_operator.controllers.cluster.resources.proxy import proxy_template_problems
 from etcd_operator.controllers.cluster.resources.records import Rendering
 from etcd_operator.controllers.cluster.resources.stateful_set import render_pod_template
-from etcd_operator.controllers.cluster.state.desired.upgrade import without_frequent_snapshots
-from etcd_operator.controllers.cluster.state.desired.window import window_problems
+from etcd_operator.controllers.cluster.state.applied.upgrade import without_frequent_snapshots
+from etcd_operator.controllers.cluster.state.applied.window import window_problems
 from etcd_operator.core.etcd.options import check_extra
 from etcd_operator.core.helper.settings import cluster_helper_problems
 
@@ -56,10 +56,10 @@ def applied_spec_json(spec: EtcdClusterSpec) -> str:
     return json.dumps(_applied_fields(spec), sort_keys=True, separators=(",", ":"))
 
 
-def render(desired: DesiredCluster, spec: EtcdClusterSpec) -> Rendering:
+def render(applied: AppliedCluster, spec: EtcdClusterSpec) -> Rendering:
     """Return what this operator version generates for a valid spec, in the form in which the record stores it."""
-    desired = replace(desired, spec=spec)
-    generated = json.dumps([render_pod_template(desired), render_settings(desired)], sort_keys=True)
+    applied = replace(applied, spec=spec)
+    generated = json.dumps([render_pod_template(applied), render_settings(applied)], sort_keys=True)
     pod_template, settings = json.loads(generated)
     return Rendering(version=spec.version, pod_template=pod_template, settings=settings)
 
@@ -73,14 +73,14 @@ def hash_rendering(rendering: Rendering, restart: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:10]
 
 
-def with_initial_hash(desired: DesiredCluster) -> DesiredCluster:
-    """Set the template hash of a cluster that has no record. With an invalid spec, return `desired` unchanged."""
-    if find_spec_problems(desired.spec):
-        return desired
-    rendering = render(desired, desired.spec)
-    template_hash = hash_rendering(rendering, desired.restart)
+def with_initial_hash(applied: AppliedCluster) -> AppliedCluster:
+    """Set the template hash of a cluster that has no record. With an invalid spec, return `applied` unchanged."""
+    if find_spec_problems(applied.spec):
+        return applied
+    rendering = render(applied, applied.spec)
+    template_hash = hash_rendering(rendering, applied.restart)
     return replace(
-        desired,
+        applied,
         template_hash=template_hash,
         stateful_set_hash=template_hash,
         target_hash=template_hash,
@@ -88,16 +88,16 @@ def with_initial_hash(desired: DesiredCluster) -> DesiredCluster:
     )
 
 
-def is_rendering_outdated(desired: DesiredCluster) -> bool:
+def is_rendering_outdated(applied: AppliedCluster) -> bool:
     """Whether this operator version generates something else for the applied spec than what is stored."""
-    return bool(desired.template_hash) and desired.renderings.get(desired.template_hash) != render(
-        desired, desired.spec
+    return bool(applied.template_hash) and applied.renderings.get(applied.template_hash) != render(
+        applied, applied.spec
     )
 
 
-def rendering_changes(desired: DesiredCluster) -> list[str]:
+def rendering_changes(applied: AppliedCluster) -> list[str]:
     """Return the paths at which this operator version would change the stored rendering of the applied spec."""
-    stored, new = desired.renderings.get(desired.template_hash), render(desired, desired.spec)
+    stored, new = applied.renderings.get(applied.template_hash), render(applied, applied.spec)
     return [
         *_differences(stored and stored.pod_template, new.pod_template, "pod"),
         *_differences(stored and stored.settings, new.settings, "config"),

@@ -1,8 +1,7 @@
-"""Computes the `DesiredCluster`: the spec that the members run, and the spec that a rolling restart moves them to.
+"""Computes the `AppliedCluster`: the spec that the members run, and the spec that a rolling restart moves them to.
 
-The applied spec, which the members run, is read from the record on the ConfigMap and the StatefulSet. An edit of the
-user's spec that needs a restart becomes the target hash. A template hash is a hash that identifies a pod template and
-etcd settings (see `state.desired.rendering`). The rolling restart assigns the target hash to one member at a time.
+The applied spec is read from the cluster record. If an edit of the user's spec needs a restart, its template hash
+becomes the target. The rolling restart assigns the target to one member at a time.
 """
 
 from dataclasses import replace
@@ -10,19 +9,18 @@ from datetime import timedelta
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import Hibernation
-from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
-from etcd_operator.controllers.cluster.state.desired.access import compaction_problems, initial_access_record
-from etcd_operator.controllers.cluster.state.desired.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
-from etcd_operator.controllers.cluster.state.desired.downgrade import (
+from etcd_operator.controllers.cluster.state.applied.access import compaction_problems, initial_access_record
+from etcd_operator.controllers.cluster.state.applied.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
+from etcd_operator.controllers.cluster.state.applied.downgrade import (
     can_target_older_version,
     downgrade_problem,
     is_downgrade,
     with_downgraded_log_version,
 )
-from etcd_operator.controllers.cluster.state.desired.operator_rollout import is_operator_rollout_started
-from etcd_operator.controllers.cluster.state.desired.rendering import (
+from etcd_operator.controllers.cluster.state.applied.operator_rollout import is_operator_rollout_started
+from etcd_operator.controllers.cluster.state.applied.rendering import (
     applied_spec_json,
     find_spec_problems,
     hash_rendering,
@@ -31,7 +29,7 @@ from etcd_operator.controllers.cluster.state.desired.rendering import (
     target_spec,
     with_initial_hash,
 )
-from etcd_operator.controllers.cluster.state.desired.upgrade import (
+from etcd_operator.controllers.cluster.state.applied.upgrade import (
     has_saved_snapshots,
     is_storage_version_current,
     log_version_after,
@@ -43,7 +41,8 @@ from etcd_operator.controllers.cluster.state.desired.upgrade import (
     upgrade_problem,
     with_frequent_snapshots,
 )
-from etcd_operator.controllers.cluster.state.desired.volume_sizes import claim_template_size
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import claim_template_size
+from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
 from etcd_operator.controllers.cluster.state.external_addresses import discover_external_sans
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import (
@@ -64,8 +63,8 @@ from etcd_operator.core.kube.views import Pod
 RESUME_GRACE_PERIOD = timedelta(minutes=5)
 
 
-def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> DesiredCluster:
-    """Compute the desired state from the stored records, or from the user's spec for a new cluster."""
+def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> AppliedCluster:
+    """Compute the applied state from the stored records, or from the user's spec for a new cluster."""
     cluster_record = find_cluster_record(observed)
     records = {
         name: record for name, record in volume_records(observed).items() if record.cluster_id == evidence.cluster_id
@@ -83,7 +82,7 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     template_hash = cluster_record.template_hash if cluster_record else ""
     recovery, restore, restored = recorded_operations(observed)
     hibernation = cluster_record.hibernation if cluster_record else _initial_hibernation(observed)
-    base = DesiredCluster(
+    base = AppliedCluster(
         names=observed.names,
         uid=observed.cluster.metadata.uid,
         spec=_with_immediate_fields(observed, spec, bootstrapped=bool(evidence.cluster_id)),
@@ -121,9 +120,9 @@ def compute_desired_cluster(observed: Observation, evidence: BootstrapProof) -> 
     if not evidence.cluster_id:
         return base
     member_records = compute_member_records(observed, base, records)
-    desired = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
-    desired = _with_rollout_target(observed, with_downgraded_log_version(observed, desired))
-    return replace(desired, stateful_set_hash=_stateful_set_hash(observed, desired))
+    applied = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
+    applied = _with_rollout_target(observed, with_downgraded_log_version(observed, applied))
+    return replace(applied, stateful_set_hash=_stateful_set_hash(observed, applied))
 
 
 def _initial_hibernation(observed: Observation) -> Hibernation | None:
@@ -146,7 +145,7 @@ def _has_resume_expired(observed: Observation, hibernation: Hibernation | None) 
     return observed.cluster.spec.paused and any(pod.age(observed.at) >= RESUME_GRACE_PERIOD for pod in pods)
 
 
-def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+def _with_rollout_target(observed: Observation, applied: AppliedCluster) -> AppliedCluster:
     """Set the target hash, and make it the applied hash once all members run it.
 
     An invalid spec or unsupported version change clears the target, so no member changes until the spec is corrected.
@@ -156,49 +155,49 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
     ones until `state.fleet` lets this cluster restart. A change by the user does not wait for that, and its restart
     also applies the operator's changes.
     """
-    next_spec = target_spec(observed.cluster.spec, desired.spec)
-    restart = _restart_annotation(observed) or desired.restart
-    if must_finish_upgrade(observed, desired, next_spec):
-        next_spec = newest_assigned_spec(desired)
-    index, desired = desired.log_index, replace(desired, log_index=0)
-    is_requested = applied_spec_json(next_spec) != applied_spec_json(desired.spec) or restart != desired.restart
-    if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(desired)):
-        return desired
+    next_spec = target_spec(observed.cluster.spec, applied.spec)
+    restart = _restart_annotation(observed) or applied.restart
+    if must_finish_upgrade(observed, applied, next_spec):
+        next_spec = newest_assigned_spec(applied)
+    index, applied = applied.log_index, replace(applied, log_index=0)
+    is_requested = applied_spec_json(next_spec) != applied_spec_json(applied.spec) or restart != applied.restart
+    if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(applied)):
+        return applied
     if (
         find_spec_problems(next_spec)
-        or downgrade_problem(desired.spec.version, next_spec)
+        or downgrade_problem(applied.spec.version, next_spec)
         or compaction_problems(observed)
     ):
-        return replace(desired, target_hash="")
-    rendering = render(desired, next_spec)
+        return replace(applied, target_hash="")
+    rendering = render(applied, next_spec)
     target = hash_rendering(rendering, restart)
     reverted = next((record.reverted for record in stored_records(observed)), None)
     if reverted is not None and reverted.template_hash == target:
-        return replace(desired, target_hash="", reverted=reverted)
-    is_in_progress = any(desired.hash_of(member) == target for member in desired.members)
-    if not is_in_progress and upgrade_problem(observed, desired.spec, next_spec):
-        return replace(desired, target_hash="")
-    is_older = is_downgrade(desired.spec.version, next_spec.version)
-    if is_older and not can_target_older_version(observed, desired, next_spec.version):
-        return desired
-    log_version = log_version_after(desired, next_spec.version)
-    needs_snapshots = needs_snapshot_restart(desired, next_spec)
+        return replace(applied, target_hash="", reverted=reverted)
+    is_in_progress = any(applied.hash_of(member) == target for member in applied.members)
+    if not is_in_progress and upgrade_problem(observed, applied.spec, next_spec):
+        return replace(applied, target_hash="")
+    is_older = is_downgrade(applied.spec.version, next_spec.version)
+    if is_older and not can_target_older_version(observed, applied, next_spec.version):
+        return applied
+    log_version = log_version_after(applied, next_spec.version)
+    needs_snapshots = needs_snapshot_restart(applied, next_spec)
     if needs_snapshots:
-        rendering = render(desired, with_frequent_snapshots(desired.spec))
+        rendering = render(applied, with_frequent_snapshots(applied.spec))
         target = hash_rendering(rendering, f"{restart}, before {next_spec.version}")
-        has_started = any(desired.hash_of(member) == target for member in desired.members)
-        if not has_started and not is_storage_version_current(observed, desired):
-            return desired
-        next_spec, restart, log_version = with_frequent_snapshots(desired.spec), desired.restart, ""
-    desired = replace(desired, renderings={**desired.renderings, target: rendering})
+        has_started = any(applied.hash_of(member) == target for member in applied.members)
+        if not has_started and not is_storage_version_current(observed, applied):
+            return applied
+        next_spec, restart, log_version = with_frequent_snapshots(applied.spec), applied.restart, ""
+    applied = replace(applied, renderings={**applied.renderings, target: rendering})
     all_updated = all(
-        desired.hash_of(member) == target and _is_current(observed, desired, member) for member in desired.members
+        applied.hash_of(member) == target and _is_current(observed, applied, member) for member in applied.members
     )
-    if all_updated and needs_snapshots and not has_saved_snapshots(observed, desired, index):
-        desired = replace(desired, log_index=index or snapshot_target_index(observed, desired))
+    if all_updated and needs_snapshots and not has_saved_snapshots(observed, applied, index):
+        applied = replace(applied, log_index=index or snapshot_target_index(observed, applied))
     elif all_updated:
         updated_cluster = replace(
-            desired,
+            applied,
             spec=next_spec,
             applied_spec=applied_spec_json(next_spec),
             template_hash=target,
@@ -208,89 +207,89 @@ def _with_rollout_target(observed: Observation, desired: DesiredCluster) -> Desi
         )
         # The restart that forces snapshots is complete. Start the upgrade to 3.7 at once, so that no other operation,
         # such as a scale-up, runs between the two restarts.
-        if desired.log_version and not log_version:
+        if applied.log_version and not log_version:
             return _with_rollout_target(observed, updated_cluster)
         return updated_cluster
     if target in observed.template_rejections:
-        return _without_rejected_hash(desired, target)
-    desired = replace(desired, other_specs={**desired.other_specs, target: next_spec}, target_hash=target)
-    return _with_joiners_on_target(observed, desired) if desired.in_memory else desired
+        return _without_rejected_hash(applied, target)
+    applied = replace(applied, other_specs={**applied.other_specs, target: next_spec}, target_hash=target)
+    return _with_joiners_on_target(observed, applied) if applied.in_memory else applied
 
 
-def requested_hash(observed: Observation, desired: DesiredCluster) -> str:
+def requested_hash(observed: Observation, applied: AppliedCluster) -> str:
     """Return the template hash of the user's current spec and restart annotation, or "" if the spec is invalid."""
-    spec = target_spec(observed.cluster.spec, desired.spec)
+    spec = target_spec(observed.cluster.spec, applied.spec)
     if find_spec_problems(spec):
         return ""
-    return hash_rendering(render(desired, spec), _restart_annotation(observed) or desired.restart)
+    return hash_rendering(render(applied, spec), _restart_annotation(observed) or applied.restart)
 
 
-def _without_rejected_hash(desired: DesiredCluster, rejected_hash: str) -> DesiredCluster:
+def _without_rejected_hash(applied: AppliedCluster, rejected_hash: str) -> AppliedCluster:
     """Clear the target, and return the members that were assigned the rejected template hash to the applied spec."""
     records = {
         name: replace(record, template_hash="") if record.template_hash == rejected_hash else record
-        for name, record in desired.member_records.items()
+        for name, record in applied.member_records.items()
     }
-    return replace(desired, member_records=records, target_hash="")
+    return replace(applied, member_records=records, target_hash="")
 
 
-def _with_joiners_on_target(observed: Observation, desired: DesiredCluster) -> DesiredCluster:
+def _with_joiners_on_target(observed: Observation, applied: AppliedCluster) -> AppliedCluster:
     """Assign the target hash to joining members. With in-memory storage, a member restarts by being replaced.
 
     Once a member has the target hash, further members get it only if a member with that template hash responds. The
     exception is that all other members have the target hash. A joining member then needs it too, because etcd may
     have raised the cluster version.
     """
-    target = desired.target_hash
+    target = applied.target_hash
     new_records = {
-        name: record for name, record in desired.member_records.items() if record.joining and not record.template_hash
+        name: record for name, record in applied.member_records.items() if record.joining and not record.template_hash
     }
-    others = [member for member in desired.members if member not in new_records]
-    updated_members = [member for member in others if desired.hash_of(member) == target]
+    others = [member for member in applied.members if member not in new_records]
+    updated_members = [member for member in others if applied.hash_of(member) == target]
     target_responds = any((answer := observed.answers.get(member)) and answer.status for member in updated_members)
     if updated_members and updated_members != others and not target_responds:
-        return desired
+        return applied
     joiners = {name: replace(record, template_hash=target) for name, record in new_records.items()}
-    return desired.with_member_records(joiners)
+    return applied.with_member_records(joiners)
 
 
-def _stateful_set_hash(observed: Observation, desired: DesiredCluster) -> str:
+def _stateful_set_hash(observed: Observation, applied: AppliedCluster) -> str:
     """Choose the StatefulSet's template hash: that of the member that needs a new pod, otherwise the applied one.
 
     A pod that is recreated for another reason during a rollout therefore uses a spec that is known to work. While a
     target is set, only the target or the applied hash is chosen, because the API server might never accept a
     template hash that the user has since replaced. Without a target, every member keeps its template hash.
     """
-    pods = {member: observed.objects.pods.get(member) for member in desired.members}
-    others = {desired.target_hash} if desired.target_hash else desired.other_specs.keys()
-    usable = {desired.template_hash, *others}
+    pods = {member: observed.objects.pods.get(member) for member in applied.members}
+    others = {applied.target_hash} if applied.target_hash else applied.other_specs.keys()
+    usable = {applied.template_hash, *others}
     for member, pod in pods.items():
         if pod is None or pod.is_terminating:
-            return desired.hash_of(member) if desired.hash_of(member) in usable else desired.template_hash
+            return applied.hash_of(member) if applied.hash_of(member) in usable else applied.template_hash
     for member, pod in pods.items():
-        if pod is not None and is_outdated(desired, member, pod) and desired.hash_of(member) in usable:
-            return desired.hash_of(member)
-    return desired.template_hash
+        if pod is not None and is_outdated(applied, member, pod) and applied.hash_of(member) in usable:
+            return applied.hash_of(member)
+    return applied.template_hash
 
 
-def is_outdated(desired: DesiredCluster, member: str, pod: Pod) -> bool:
+def is_outdated(applied: AppliedCluster, member: str, pod: Pod) -> bool:
     """Whether the member needs a new pod.
 
     This is the case if the pod has the wrong template hash, or started before a change of its configuration file or a
     CA bundle, or may still serve the watches of a client that has lost access.
     """
-    pod_hash = pod.annotations.get(TEMPLATE_HASH, desired.hash_of(member))  # A webhook may remove the annotation.
+    pod_hash = pod.annotations.get(TEMPLATE_HASH, applied.hash_of(member))  # A webhook may remove the annotation.
     return (
-        desired.member_record(member).is_outdated_pod(pod)
-        or pod_hash != desired.hash_of(member)
-        or bool(sides_to_restart_for(desired, pod))
-        or desired.may_serve_revoked_watches(pod.uid)
+        applied.member_record(member).is_outdated_pod(pod)
+        or pod_hash != applied.hash_of(member)
+        or bool(sides_to_restart_for(applied, pod))
+        or applied.may_serve_revoked_watches(pod.uid)
     )
 
 
-def _is_current(observed: Observation, desired: DesiredCluster, member: str) -> bool:
+def _is_current(observed: Observation, applied: AppliedCluster, member: str) -> bool:
     pod = observed.objects.pods.get(member)
-    return pod is not None and pod.is_ready and not pod.is_terminating and not is_outdated(desired, member, pod)
+    return pod is not None and pod.is_ready and not pod.is_terminating and not is_outdated(applied, member, pod)
 
 
 def _live_claim_metadata(observed: Observation) -> Manifest | None:
@@ -309,10 +308,10 @@ def _ca_digest(observed: Observation, name: str) -> str:
     return trust_digest(observed.objects.secret_data(name).get("ca.crt", b""))
 
 
-def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
-    """Return the desired state for retrying an abandoned bootstrap, with the user's spec and a new bootstrap ID."""
+def applied_for_new_bootstrap(observed: Observation) -> AppliedCluster:
+    """Return the applied state for retrying an abandoned bootstrap, with the user's spec and a new bootstrap ID."""
     spec = observed.cluster.spec
-    desired = DesiredCluster(
+    applied = AppliedCluster(
         names=observed.names,
         uid=observed.cluster.metadata.uid,
         spec=spec,
@@ -326,7 +325,7 @@ def desired_for_new_bootstrap(observed: Observation) -> DesiredCluster:
         operator_namespace=observed.operator_namespace,
         metrics_namespaces=observed.metrics_namespaces,
     )
-    return with_initial_hash(desired)
+    return with_initial_hash(applied)
 
 
 def _with_immediate_fields(

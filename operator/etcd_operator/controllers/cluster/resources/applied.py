@@ -1,4 +1,4 @@
-"""The desired state of a cluster, which is the input of the resource builders."""
+"""The applied state of a cluster, from which the builders make its objects."""
 
 import hashlib
 import json
@@ -51,8 +51,10 @@ _API_VERSIONS = {
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DesiredCluster:
-    """The desired state of one EtcdCluster for the current reconcile.
+class AppliedCluster:
+    """What the operator has committed to for one EtcdCluster: the applied spec, and the progress of its operations.
+
+    Most of it comes from the cluster record. What the user asks for is in `Observation.cluster.spec`.
 
     Attributes:
         spec: The spec that the members run. It differs from the user's spec until a rolling restart completes.
@@ -84,7 +86,7 @@ class DesiredCluster:
     reverted: RevertedRollout | None = None
     #: The value of the restart annotation for the last completed restart.
     restart: str = ""
-    #: The older etcd version whose entries may remain in the Raft logs, or "". See `state.desired.upgrade`.
+    #: The older etcd version whose entries may remain in the Raft logs, or "". See `state.applied.upgrade`.
     log_version: str = ""
     #: The applied index at which every member has a snapshot that covers those entries, or 0 if unknown.
     log_index: int = 0
@@ -274,13 +276,13 @@ def owner_reference(names: Names, uid: str) -> Manifest:
     }
 
 
-def owned_metadata(desired: DesiredCluster, name: str, annotations: Mapping[str, str] | None = None) -> Manifest:
+def owned_metadata(applied: AppliedCluster, name: str, annotations: Mapping[str, str] | None = None) -> Manifest:
     """Build the metadata of an object that the EtcdCluster owns."""
     metadata: Manifest = {
         "name": name,
-        "namespace": desired.names.namespace,
-        "labels": object_labels(desired.names.name),
-        "ownerReferences": [owner_reference(desired.names, desired.uid)],
+        "namespace": applied.names.namespace,
+        "labels": object_labels(applied.names.name),
+        "ownerReferences": [owner_reference(applied.names, applied.uid)],
     }
     if annotations:
         metadata["annotations"] = dict(annotations)
@@ -288,16 +290,16 @@ def owned_metadata(desired: DesiredCluster, name: str, annotations: Mapping[str,
 
 
 def owned_object(
-    desired: DesiredCluster, kind: str, name: str, annotations: Mapping[str, str] | None = None, **fields: object
+    applied: AppliedCluster, kind: str, name: str, annotations: Mapping[str, str] | None = None, **fields: object
 ) -> Manifest:
     """Build an object that the EtcdCluster owns. `fields` are its top-level fields, such as `spec` or `data`."""
-    metadata = with_extra_metadata(desired, kind, owned_metadata(desired, name, annotations))
+    metadata = with_extra_metadata(applied, kind, owned_metadata(applied, name, annotations))
     return {"apiVersion": _API_VERSIONS[kind], "kind": kind, "metadata": metadata, **fields}
 
 
-def with_extra_metadata(desired: DesiredCluster, kind: str, metadata: Manifest) -> Manifest:
+def with_extra_metadata(applied: AppliedCluster, kind: str, metadata: Manifest) -> Manifest:
     """Add the labels and annotations in `spec.objectMetadata` to the metadata of an object of this kind."""
-    extra = desired.object_metadata.of_kind(kind)
+    extra = applied.object_metadata.of_kind(kind)
     annotations = dict(extra.annotations)
     if kind in ("PersistentVolumeClaim", "Secret"):
         # Server-side apply does not remove their obsolete keys. See `operations.workload.metadata`.
@@ -307,52 +309,52 @@ def with_extra_metadata(desired: DesiredCluster, kind: str, metadata: Manifest) 
     return metadata | {name: values | metadata.get(name, {}) for name, values in additions.items() if values}
 
 
-def record_annotations(desired: DesiredCluster, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
+def record_annotations(applied: AppliedCluster, kind: Literal["ConfigMap", "StatefulSet"]) -> dict[str, str]:
     """Build the records that the StatefulSet and ConfigMap both store, so each can be recreated from the other."""
-    record = _cluster_record(desired)
-    history = format_history(desired.restore_history)
-    if preserved := desired.preserved_records.get(kind):
+    record = _cluster_record(applied)
+    history = format_history(applied.restore_history)
+    if preserved := applied.preserved_records.get(kind):
         record = replace(record, **decode_record(preserved[CLUSTER_RECORD]).operations)
         history = preserved.get(RESTORE_HISTORY) or history
     values = {
         CLUSTER_RECORD: encode_record(record),
         # These identify the data. The claims have the same keys, and they stay readable if the record is not.
-        ORIGIN: desired.names.origin,
-        CLUSTER_ID: desired.cluster_id,
+        ORIGIN: applied.names.origin,
+        CLUSTER_ID: applied.cluster_id,
         RESTORE_HISTORY: history,
     }
     return {key: value for key, value in values.items() if value}
 
 
-def _cluster_record(desired: DesiredCluster) -> ClusterRecord:
+def _cluster_record(applied: AppliedCluster) -> ClusterRecord:
     members = {
-        name: replace(desired.member_record(name), template_hash=desired.hash_of(name)) for name in desired.members
+        name: replace(applied.member_record(name), template_hash=applied.hash_of(name)) for name in applied.members
     }
-    other_hashes = {member.template_hash for member in members.values()} - {desired.template_hash}
+    other_hashes = {member.template_hash for member in members.values()} - {applied.template_hash}
     return ClusterRecord(
         version=1,
-        bootstrap_id=desired.bootstrap_id,
-        applied_spec=json.loads(desired.applied_spec),
-        template_hash=desired.template_hash,
+        bootstrap_id=applied.bootstrap_id,
+        applied_spec=json.loads(applied.applied_spec),
+        template_hash=applied.template_hash,
         members=members,
-        recorded_at=desired.recorded_at if desired.bootstrapped else "",
+        recorded_at=applied.recorded_at if applied.bootstrapped else "",
         other_specs={
             template_hash: spec.model_dump(by_alias=True, exclude_none=True, mode="json")
-            for template_hash, spec in desired.other_specs.items()
+            for template_hash, spec in applied.other_specs.items()
             if template_hash in other_hashes
         },
         renderings={
             template_hash: rendering
-            for template_hash, rendering in desired.renderings.items()
-            if template_hash in (desired.template_hash, *other_hashes)
+            for template_hash, rendering in applied.renderings.items()
+            if template_hash in (applied.template_hash, *other_hashes)
         },
-        reverted=desired.reverted,
-        restart=desired.restart,
-        log_version=desired.log_version,
-        log_index=desired.log_index,
-        access=desired.access,
-        hibernation=desired.hibernation,
-        recovery=desired.recovery,
-        restore=desired.restore,
-        restored=desired.restored,
+        reverted=applied.reverted,
+        restart=applied.restart,
+        log_version=applied.log_version,
+        log_index=applied.log_index,
+        access=applied.access,
+        hibernation=applied.hibernation,
+        recovery=applied.recovery,
+        restore=applied.restore,
+        restored=applied.restored,
     )

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import OperatorRollout
-from etcd_operator.controllers.cluster.resources.desired import DesiredCluster
+from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.proxy import (
     Login,
     config_digest,
@@ -22,7 +22,7 @@ from etcd_operator.controllers.cluster.resources.proxy import (
     proxy_deployment,
     proxy_template_problems,
 )
-from etcd_operator.controllers.cluster.state.desired.rendering import (
+from etcd_operator.controllers.cluster.state.applied.rendering import (
     hash_rendering,
     is_rendering_outdated,
     render,
@@ -47,33 +47,33 @@ def is_skipped(cluster: EtcdCluster, rollout: OperatorRollout) -> bool:
     return cluster.metadata.annotations.get(SKIP_ROLLOUT) == rollout.id
 
 
-def find_operator_rollout(observed: Observation, desired: DesiredCluster) -> OperatorRollout | None:
+def find_operator_rollout(observed: Observation, applied: AppliedCluster) -> OperatorRollout | None:
     """Return the changes of the operator that the members or the proxies do not have yet, or `None`."""
-    if not desired.bootstrapped:
+    if not applied.bootstrapped:
         return None
-    proxy_changes = ("proxy",) if _has_outdated_proxies(observed, desired) else ()
-    if is_rendering_outdated(desired):
-        template_hash = hash_rendering(render(desired, desired.spec), desired.restart)
-        return OperatorRollout(id=template_hash, changes=(*rendering_changes(desired), *proxy_changes))
-    return OperatorRollout(id=_proxy_hash(desired), changes=proxy_changes) if proxy_changes else None
+    proxy_changes = ("proxy",) if _has_outdated_proxies(observed, applied) else ()
+    if is_rendering_outdated(applied):
+        template_hash = hash_rendering(render(applied, applied.spec), applied.restart)
+        return OperatorRollout(id=template_hash, changes=(*rendering_changes(applied), *proxy_changes))
+    return OperatorRollout(id=_proxy_hash(applied), changes=proxy_changes) if proxy_changes else None
 
 
-def must_keep_proxy_templates(observed: Observation, desired: DesiredCluster) -> bool:
+def must_keep_proxy_templates(observed: Observation, applied: AppliedCluster) -> bool:
     """Whether the proxy ConfigMap and Deployment must not be updated yet. The proxies restart after the members."""
-    if not _has_outdated_proxies(observed, desired):
+    if not _has_outdated_proxies(observed, applied):
         return False
-    return not is_operator_rollout_started(observed.cluster) or is_rendering_outdated(desired)
+    return not is_operator_rollout_started(observed.cluster) or is_rendering_outdated(applied)
 
 
-def proxy_config_map_with_source(desired: DesiredCluster) -> Manifest | None:
+def proxy_config_map_with_source(applied: AppliedCluster) -> Manifest | None:
     """Build the proxy ConfigMap, with the annotations from which a later operator version detects its own changes."""
-    config = proxy_config_map(desired)
+    config = proxy_config_map(applied)
     if config is None:
         return None
-    spec = desired.spec.model_copy(update={"object_metadata": desired.object_metadata})
+    spec = applied.spec.model_copy(update={"object_metadata": applied.object_metadata})
     # The proxies discover the members, so scaling does not have to update the annotation.
     source = spec.model_dump_json(by_alias=True, exclude_none=True, exclude={"members"})
-    annotations = {PROXY_SOURCE: source, PROXY_HASH: _proxy_hash(desired)}
+    annotations = {PROXY_SOURCE: source, PROXY_HASH: _proxy_hash(applied)}
     return {**config, "metadata": merge(config["metadata"], {"annotations": annotations})}
 
 
@@ -84,19 +84,19 @@ def proxy_login(observed: Observation) -> Login:
     return observed.fresh_login._replace(**existing)
 
 
-def _has_outdated_proxies(observed: Observation, desired: DesiredCluster) -> bool:
+def _has_outdated_proxies(observed: Observation, applied: AppliedCluster) -> bool:
     """Whether the proxies differ from the desired ones only because of the operator.
 
     Proxies that need a repair or a change by the user are not outdated in this sense. They are updated at once.
     """
-    config = observed.objects.config_maps.get(desired.names.proxy)
-    deployment = observed.objects.deployments.get(desired.names.proxy)
-    if not desired.proxy.enabled or config is None or deployment is None or proxy_template_problems(desired.proxy):
+    config = observed.objects.config_maps.get(applied.names.proxy)
+    deployment = observed.objects.deployments.get(applied.names.proxy)
+    if not applied.proxy.enabled or config is None or deployment is None or proxy_template_problems(applied.proxy):
         return False
-    if desired.is_shut_down:
+    if applied.is_shut_down:
         return False  # The Deployment is about to be deleted.
-    template_hash = _proxy_hash(desired)
-    if config.annotations.get(PROXY_HASH) == template_hash or deployment.replicas != desired.proxy.replicas:
+    template_hash = _proxy_hash(applied)
+    if config.annotations.get(PROXY_HASH) == template_hash or deployment.replicas != applied.proxy.replicas:
         return False
     if deployment.template.annotations.get(CONFIG_DIGEST) != config_digest(config.raw, proxy_login(observed)):
         return False
@@ -104,12 +104,12 @@ def _has_outdated_proxies(observed: Observation, desired: DesiredCluster) -> boo
         previous_spec = EtcdClusterSpec.model_validate_json(config.annotations.get(PROXY_SOURCE, ""))
     except ValidationError:
         return False
-    if previous_spec.object_metadata.common != desired.object_metadata.common:
+    if previous_spec.object_metadata.common != applied.object_metadata.common:
         return False
-    return _proxy_hash(replace(desired, spec=previous_spec)) == template_hash
+    return _proxy_hash(replace(applied, spec=previous_spec)) == template_hash
 
 
-def _proxy_hash(desired: DesiredCluster) -> str:
+def _proxy_hash(applied: AppliedCluster) -> str:
     """Return a short hash of the Deployment's spec, which includes the digest of the HAProxy configuration."""
-    deployment = proxy_deployment(desired, _NO_LOGIN)
+    deployment = proxy_deployment(applied, _NO_LOGIN)
     return digest(deployment["spec"])[:10] if deployment else ""
