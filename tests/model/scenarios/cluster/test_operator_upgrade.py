@@ -65,7 +65,7 @@ class Scenario(Fleet):
     def annotate(self, name: str, key: str, value: str = "") -> None:
         """Annotate a cluster, by default with the revision of its rollout."""
         world = self.worlds[name]
-        world.edit("EtcdCluster", "a", {"metadata": {"annotations": {key: value or rollout(world)["revision"]}}})
+        world.edit("EtcdCluster", "a", {"metadata": {"annotations": {key: value or rollout(world)["id"]}}})
 
 
 Start = Callable[..., Scenario]
