@@ -431,6 +431,21 @@ def test_failed_agent_is_replaced_after_another_node_has_switched(standby: Migra
     assert standby.states == ["Switched"] * 3
 
 
+@pytest.mark.parametrize(
+    "settings", [{"stackedEtcd": "Retire"}, {"deletionPolicy": "Revert"}, {"acceptDifferentData": True}]
+)
+def test_refused_setting_does_not_stop_the_switch(standby: Migration, settings: dict[str, Any]) -> None:
+    standby.tenant.fail("n3", Result(result="Refused", reason=Reason.FILES_UNREADABLE, message="Gone."))
+    standby.open()
+    standby.bind(migration=STANDBY, **settings)
+    standby.seconds = 60
+    standby.run()
+    assert standby.states == ["Switched"] * 3
+    assert not any(task.accept_different_data or task.retire_stacked_etcd for task in standby.tenant.completed)
+    assert standby.verdict[1] == "InvalidSpec"
+    assert "Unset acceptDifferentData" in standby.binding.status["message"]
+
+
 def test_agent_that_cannot_confirm_the_fence_is_reported(standby: Migration) -> None:
     standby.tenant.problem = "No member responds."
     standby.run(1)

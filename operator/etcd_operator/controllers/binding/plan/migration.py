@@ -48,6 +48,13 @@ from etcd_operator.core.steps import Plan, Step
 _RETRY_DELAY = timedelta(seconds=30)
 #: Problems that are expected briefly, while an API server stops or has not loaded its RBAC rules yet.
 _INTERRUPTIONS = (Reason.API_SERVER_UNREACHABLE, Reason.KUBECONFIG_FORBIDDEN)
+#: The spec fields that would change the cutover or undo it, with the only values that a migration accepts.
+_REQUIRED_SETTINGS = {
+    "accept_different_data": False,
+    "allow_host_cluster": False,
+    "deletion_policy": "Retain",
+    "stacked_etcd": "Keep",
+}
 _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
 
 
@@ -80,7 +87,13 @@ def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, i
     """Plan one reconcile. `is_overdue` means that a response has been missing for too long, which is a problem."""
     migration = observed.binding.migration
     assert migration is not None
-    problem = _check_settings(observed) or rules.find_problem(observed, desired) or _find_problem(observed, migration)
+    refusal = _check_settings(observed)
+    if refusal and observed.is_standby and has_opened(observed):
+        # The migration cannot abort anymore. An API server that does not switch would stay on the fenced source.
+        plan = plan_migration(_without_refused_settings(observed), desired, is_overdue=is_overdue)
+        message = sentences(plan.waiting_for.message if plan.waiting_for else None, refusal.message)
+        return replace(plan, waiting_for=replace(refusal, message=message))
+    problem = refusal or rules.find_problem(observed, desired) or _find_problem(observed, migration)
     if migration.stage == "Check":
         plan = _report_problem(problem) if problem else MigrationPlan()
         nodes: dict[str, MigrationNodeState] = {node.name: "Pending" for node in observed.nodes}
@@ -172,18 +185,21 @@ def _previous_states(observed: Observation) -> dict[str, MigrationNodeState]:
 
 def _check_settings(observed: Observation) -> Problem | None:
     """Refuse unreadable instructions, and the fields that would change the cutover or undo it."""
-    spec = observed.binding.spec
     if observed.binding.migration == UNREADABLE_MIGRATION:
         message = f"Cannot read the annotation {MIGRATION_INSTRUCTIONS}. Only an EtcdMigration may set it."
         return Problem(reason=Reason.INVALID_SPEC, message=message)
-    skips_checks = spec.accept_different_data or spec.allow_host_cluster
-    if skips_checks or spec.deletion_policy == "Revert" or spec.stacked_etcd == "Retire":
+    if any(getattr(observed.binding.spec, name) != value for name, value in _REQUIRED_SETTINGS.items()):
         return Problem(
             reason=Reason.INVALID_SPEC,
             message="Unset acceptDifferentData, allowHostCluster, deletionPolicy and stackedEtcd in the spec until the"
             " EtcdMigration has completed.",
         )
     return None
+
+
+def _without_refused_settings(observed: Observation) -> Observation:
+    spec = observed.binding.spec.model_copy(update=_REQUIRED_SETTINGS)
+    return replace(observed, binding=observed.binding.model_copy(update={"spec": spec}))
 
 
 def _find_problem(observed: Observation, migration: BindingMigration) -> Problem | None:
