@@ -504,6 +504,10 @@ spec:
                     replaces no other data.
                   type: string
                   maxLength: 512
+                forMigration:
+                  description: Whether an EtcdMigration created this restore. The value is recorded with the first
+                    status, and never changes.
+                  type: boolean
                 expiresAt:
                   description: Time when the restore or rollback fails, unless the members have switched to its
                     data. See spec.timeout.

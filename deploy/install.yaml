@@ -6882,6 +6882,10 @@ spec:
                 format: date-time
                 maxLength: 64
                 type: string
+              forMigration:
+                description: Whether an EtcdMigration created this restore. The value is recorded with the first
+                  status, and never changes.
+                type: boolean
               message:
                 description: Human-readable details of the phase, including any action to take.
                 maxLength: 4096

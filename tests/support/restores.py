@@ -25,6 +25,8 @@ NEW_CLUSTER: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
 def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
     """Build an EtcdRestore. With `for_migration=True`, it has the annotation of an EtcdMigration."""
     for_migration = spec.pop("for_migration", False)
+    if status and for_migration:
+        status = {"forMigration": True, **status}
     defaults = {
         "from": {"backupRef": {"name": LOCATION.name}},
         **({} if "newCluster" in spec else {"clusterRef": {"name": "a"}}),

@@ -195,6 +195,8 @@ class EtcdRestoreStatus(ApiModel):
     """Name of the EtcdCluster."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd cluster ID that the EtcdCluster had when the restore was requested. The restore replaces no other data."""
+    for_migration: bool | None = None
+    """Whether an EtcdMigration created this restore. The value is recorded with the first status, and never changes."""
     expires_at: Time | None = None
     """Time when the restore or rollback fails, unless the members have switched to its data. See spec.timeout."""
     backup: ShortText | None = None
@@ -284,4 +286,6 @@ class EtcdRestore(ApiModel):
     @property
     def is_for_migration(self) -> bool:
         """Whether an EtcdMigration created this restore, which then loads an exact copy of the migration's source."""
+        if self.status.phase is not None:  # Unlike the status, the annotation can be edited.
+            return bool(self.status.for_migration)
         return MIGRATION_UID in self.metadata.annotations and self.spec.cluster_ref is not None

@@ -54,6 +54,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         message=message,
         cluster=observed.cluster_name,
         cluster_id=observed.requested_cluster_id,
+        for_migration=observed.restore.is_for_migration or None,
         expires_at=observed.expires_at if _can_expire(observed, phase) else None,
         backup=source.location.stored_name if source else None,
         source=source,

@@ -66,6 +66,16 @@ def test_request_says_whether_the_restore_is_for_a_migration(for_migration: bool
     assert (request.expires_at is None) == for_migration
 
 
+@pytest.mark.parametrize("for_migration", [False, True])
+def test_migration_annotation_is_ignored_after_the_first_status(for_migration: bool) -> None:
+    first = restore_observation(cluster(), status={}, safetySnapshot=False, for_migration=for_migration)
+    status = build_status(first, plan_restore(first).problem).model_dump(by_alias=True, mode="json")
+    edited = restore_observation(cluster(), status=status, safetySnapshot=False, for_migration=not for_migration)
+    request = requested(edited)
+    assert request.for_migration == for_migration
+    assert (request.expires_at is None, request.cluster_id is None) == (for_migration, for_migration)
+
+
 @pytest.mark.parametrize("state", ["Staging", "Stopping", "Starting", "Completed", "Failed"])
 def test_requested_restore_mirrors_cluster_state(state: str) -> None:
     observed = restore_observation(
