@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.controllers.backup.observe import fetch_progress
 from etcd_operator.controllers.binding.observe import control_plane
-from etcd_operator.controllers.binding.observe.guest_objects import InvalidObjectError, known_fields
+from etcd_operator.controllers.binding.observe.target_objects import InvalidObjectError, known_fields
 from etcd_operator.controllers.binding.state.client_config import parse_json_annotation
 from etcd_operator.controllers.binding.state.observation import ControlPlane
 from etcd_operator.controllers.cluster.execute import proxy_drain

@@ -84,15 +84,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         domain = context.settings.cluster_domain or cluster_domain()
         destinations = Destinations(context.kube, domain=domain, networks=context.settings.etcd_networks)
         self._leases = LeaseReader(context.etcd, destinations, domain)
-        self._observer = Observer(
-            kube=context.kube,
-            cache=context.cache,
-            etcd=context.etcd,
-            namespaces=context.settings.watch_namespaces,
-            planes=self._control_planes,
-            images=context.agent_image,
-            destinations=destinations,
-        )
+        self._observer = Observer(context, self._control_planes, destinations)
 
     async def sync_cached(self, memory: BindingMemory, raw: Manifest) -> Result | None:
         """Finish without further reads if the binding is steady or blocked, and its status already says so."""

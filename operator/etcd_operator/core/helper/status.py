@@ -165,12 +165,12 @@ def _failure(pod: Pod) -> Failed | None:
 
 def _waiting_message(pod: Pod) -> str:
     for status in _blocking_containers(pod):
-        if status.waiting is None or status.waiting.reason in ("ContainerCreating", "PodInitializing"):
+        if status.waiting is None or not status.is_stuck:
             continue
         if status.last_exit:
             return container_failure(status.last_exit).message
-        if cause := ": ".join(filter(None, (status.waiting.reason, status.waiting.message))):
-            return sentences(f"Container {status.name} cannot start: {cause}")
+        cause = ": ".join(filter(None, (status.waiting.reason, status.waiting.message)))
+        return sentences(f"Container {status.name} cannot start: {cause}")
     scheduled = pod.condition("PodScheduled")
     if scheduled.status == "False":
         return sentences(f"The pod cannot be scheduled: {scheduled.message or scheduled.reason}")

@@ -14,7 +14,7 @@ from typing import Self
 
 from etcd_operator.core.kube.names import Manifest
 
-#: The kubelet's limit for a termination message. Other writers of a status, such as a guest cluster, can exceed it.
+#: The kubelet's limit for a termination message. Other writers of a status, such as a target cluster, can exceed it.
 MAX_STATUS_MESSAGE_CHARS = 4096
 #: A reported time can be this far ahead, because the API server's time is known only to the second.
 _CLOCK_TOLERANCE = timedelta(seconds=5)
@@ -160,6 +160,11 @@ class ContainerStatus:
     @property
     def last_exit(self) -> ContainerState | None:
         return self.terminated or self.previous_exit
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether the container waits because of a problem, such as a missing image or a crash loop."""
+        return self.waiting is not None and self.waiting.reason not in ("", "ContainerCreating", "PodInitializing")
 
 
 class Pod(KubeObject):

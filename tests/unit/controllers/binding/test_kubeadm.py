@@ -11,9 +11,9 @@ import yaml
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan import kubeadm, rules
-from etcd_operator.controllers.binding.plan.kubeadm import NodeStep, Wait
+from etcd_operator.controllers.binding.plan.kubeadm import NodeStep
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, kubeadm_revert_patch
-from etcd_operator.controllers.binding.plan.steps import DeleteAgent, DeleteAgentSecret, StartAgent
+from etcd_operator.controllers.binding.plan.steps import BindingPlan, DeleteAgent, DeleteAgentSecret, StartAgent
 from etcd_operator.controllers.binding.resources import agent_name, agent_pod, agent_secret
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.observation import (
@@ -145,7 +145,9 @@ def test_nodes_are_configured_one_at_a_time() -> None:
     observed = observe_nodes(node("n1"), node("n2"), node("n3"))
     step = expect_start_agent(observed)
     running = node("n1", agent=agent(step, observed))
-    assert isinstance(next_step(observe_nodes(running, node("n2"), node("n3"), secrets=(agent_name("n1"),))), Wait)
+    assert isinstance(
+        next_step(observe_nodes(running, node("n2"), node("n3"), secrets=(agent_name("n1"),))), BindingPlan
+    )
     first = configured_node("n1")
     assert next_step(observe_nodes(first, node("n2"), secrets=(agent_name("n1"),))) == DeleteAgentSecret(
         name=agent_name("n1")
@@ -157,15 +159,15 @@ def test_nodes_are_configured_one_at_a_time() -> None:
 def test_unhealthy_api_server_goes_first_and_blocks_others() -> None:
     unhealthy = static_pod(*LOCAL, ready=False)
     assert expect_start_agent(observe_nodes(node("n1"), node("n2", unhealthy))).node == "n2"
-    assert isinstance(next_step(observe_nodes(configured_node("n1", ready=False), node("n2"))), Wait)
+    assert isinstance(next_step(observe_nodes(configured_node("n1", ready=False), node("n2"))), BindingPlan)
 
 
 def test_rollout_waits_for_unready_node() -> None:
     down = node("n1", static_pod(*LOCAL, ready=False), ready=False)
     for others in ((node("n2"),), (configured_node("n2"),)):
         step = next_step(observe_nodes(down, *others))
-        assert isinstance(step, Wait)
-        assert step.message == "Waiting for node n1 to become ready."
+        assert isinstance(step, BindingPlan)
+        assert step.waiting == "Waiting for node n1 to become ready."
 
 
 def test_unready_node_does_not_block_certificate_renewal() -> None:
@@ -184,7 +186,8 @@ def test_unready_node_does_not_block_certificate_renewal() -> None:
     )
     another = {**renewed, "ca.crt": b"another"}
     assert isinstance(
-        next_step(observe_nodes(down, configured_node("n2"), configured_node("n3"), client_secret_data=another)), Wait
+        next_step(observe_nodes(down, configured_node("n2"), configured_node("n3"), client_secret_data=another)),
+        BindingPlan,
     )
 
 
@@ -194,8 +197,8 @@ def test_node_lost_during_agent_run_blocks_rollout() -> None:
         node("n1", static_pod(*LOCAL, ready=False), agent(expect_start_agent(observed), observed)), ready=False
     )
     step = next_step(observe_nodes(lost, node("n2")))
-    assert isinstance(step, Wait)
-    assert "is running on node n1" in step.message
+    assert isinstance(step, BindingPlan)
+    assert "is running on node n1" in step.waiting
     result = Result(result="RolledBack", reason=Reason.ROLLBACK_FAILED, message="m")
     assert isinstance(
         next_step(
@@ -208,7 +211,7 @@ def test_node_lost_during_agent_run_blocks_rollout() -> None:
 def test_stale_mirror_pod_counts_as_drift_after_grace_period() -> None:
     observed = observe_nodes(node("n1"))
     fresh = agent(expect_start_agent(observed), observed, Result(result="Applied"), ago=5)
-    assert isinstance(next_step(observe_nodes(node("n1", agent=fresh))), Wait)
+    assert isinstance(next_step(observe_nodes(node("n1", agent=fresh))), BindingPlan)
     long_ago = agent(expect_start_agent(observed), observed, Result(result="Applied"), ago=600)
     step = next_step(observe_nodes(node("n1", agent=long_ago)))
     assert isinstance(step, DeleteAgent)
@@ -294,8 +297,8 @@ def test_pending_agent_is_reported_and_replaced_on_plan_change() -> None:
     waiting = {"reason": "ErrImageNeverPull", "message": "no such image"}
     pod.raw["status"]["containerStatuses"] = [{"name": "agent", "state": {"waiting": waiting}}]
     step = next_step(observe_nodes(node("n1", agent=pod)))
-    assert isinstance(step, Wait)
-    assert "ErrImageNeverPull: no such image" in step.message
+    assert isinstance(step, BindingPlan)
+    assert "ErrImageNeverPull: no such image" in step.waiting
     assert isinstance(
         next_step(
             replace(
@@ -310,14 +313,14 @@ def test_pending_agent_is_reported_and_replaced_on_plan_change() -> None:
         next_step(
             observe_nodes(node("n1", agent=agent(expect_start_agent(observed), observed)), agent_image="operator:2")
         ),
-        Wait,
+        BindingPlan,
     )
 
 
 def test_pending_agent_is_deleted_if_another_api_server_is_unhealthy() -> None:
     observed = observe_nodes(node("n1"), node("n2"))
     pending_node = node("n1", agent=agent(expect_start_agent(observed), observed, phase="Pending"))
-    assert isinstance(next_step(observe_nodes(pending_node, node("n2"))), Wait)
+    assert isinstance(next_step(observe_nodes(pending_node, node("n2"))), BindingPlan)
     unhealthy = node("n2", static_pod(*LOCAL, ready=False))
     assert isinstance(next_step(observe_nodes(pending_node, unhealthy)), DeleteAgent)
     assert expect_start_agent(observe_nodes(node("n1"), unhealthy)).node == "n2"
@@ -332,7 +335,7 @@ def test_stuck_renewal_is_reported_and_does_not_block_other_nodes() -> None:
     waiting = {"reason": "ImagePullBackOff", "message": "no such image"}
     stuck_agent.raw["status"]["containerStatuses"] = [{"name": "agent", "state": {"waiting": waiting}}]
     stuck = replace(configured_node("n1"), agent=stuck_agent)
-    assert isinstance(next_step(observe_nodes(stuck, configured_node("n2"), client_secret_data=renewed)), Wait)
+    assert isinstance(next_step(observe_nodes(stuck, configured_node("n2"), client_secret_data=renewed)), BindingPlan)
     later = AT + timedelta(hours=1)
     step = next_step(replace(observe_nodes(stuck, configured_node("n2"), client_secret_data=renewed), at=later))
     assert isinstance(step, DeleteAgent)
@@ -382,7 +385,7 @@ def test_revert_waits_for_stale_mirror_pod() -> None:
     step = kubeadm.plan_revert_step(
         observe_nodes(node("n1", agent=agent(first_step, observed, Result(result="Applied"), ago=5)))
     )
-    assert isinstance(step, Wait)
+    assert isinstance(step, BindingPlan)
     again = kubeadm.plan_revert_step(observe_nodes(node("n1", configured_pod(first_step))))
     assert isinstance(again, StartAgent)
     reverted = agent(again, observed, Result(result="Applied"), ago=5)
@@ -539,7 +542,7 @@ def test_safety_checks_include_unselected_nodes() -> None:
         next_step(
             replace(observed, control_plane=replace(observed.control_plane, unselected_api_servers=(unhealthy,)))
         ),
-        Wait,
+        BindingPlan,
     )
 
 
@@ -766,7 +769,7 @@ def test_changed_settings_replace_only_an_agent_that_has_not_started(is_running:
     status = {**(status_with_sidecar(pod) if is_running else {}), "phase": "Pending"}
     observed = observe_nodes(node("n1", None, Pod({**pod, "status": status})))
     step = next_step(with_agent_settings(observed, resources={"limits": {"cpu": "1"}}))
-    assert isinstance(step, Wait if is_running else DeleteAgent)
+    assert isinstance(step, BindingPlan if is_running else DeleteAgent)
 
 
 def test_invalid_agent_settings_are_reported() -> None:

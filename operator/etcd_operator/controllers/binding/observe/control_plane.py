@@ -18,7 +18,7 @@ from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Unauthorized
 from etcd_operator.clients.kube.kubeconfig import KubeconfigError
 from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, NODES, PODS, SECRETS, Resource
-from etcd_operator.controllers.binding.observe.guest_objects import InvalidObjectError, known_fields
+from etcd_operator.controllers.binding.observe.target_objects import InvalidObjectError, known_fields
 from etcd_operator.controllers.binding.resources import (
     AGENT_FENCE_ANNOTATION,
     AGENT_LABELS,

@@ -9,11 +9,8 @@ from datetime import datetime
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.etcd import keyspace
-from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import StorageConfig
-from etcd_operator.clients.kube.agent_image import AgentImage
-from etcd_operator.clients.kube.cache import ListedBindings, Reader, WatchCache
-from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.cache import ListedBindings, Reader
 from etcd_operator.clients.kube.errors import Forbidden, NotFound, TooLarge
 from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import (
@@ -41,6 +38,7 @@ from etcd_operator.core.etcd.model import Comparison, TLSIdentity
 from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
+from etcd_operator.runtime.controller import Context
 
 #: Selects the host cluster's API server Service (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
 _HOST_SERVICE_LABELS = {"kubernetes.io/service-name": "kubernetes"}
@@ -52,25 +50,10 @@ COMPARISON_TIMEOUT_SECONDS = 40.0
 class Observer:
     """Reads ApiServerBindings. Safe for concurrent use."""
 
-    def __init__(
-        self,
-        *,
-        kube: Kube,
-        cache: WatchCache,
-        etcd: EtcdClient,
-        namespaces: Sequence[str],
-        planes: ControlPlanes,
-        images: AgentImage,
-        destinations: Destinations,
-    ) -> None:
-        """`namespaces` lists the watched namespaces. Empty means all."""
-        self._kube = kube
-        self._cache = cache
+    def __init__(self, context: Context, planes: ControlPlanes, destinations: Destinations) -> None:
+        self._context = context
         self._planes = planes
-        self._images = images
-        self._etcd = etcd
         self._destinations = destinations
-        self._namespaces = tuple(namespaces)
 
     async def observe(self, raw: Manifest, now: datetime, *, refresh: bool = True) -> Observation:
         """Parse the binding and read the objects that it references.
@@ -78,7 +61,7 @@ class Observer:
         Without `refresh`, the EtcdCluster, the Secrets and other bindings come from the watch cache. The host cluster's
         API server addresses are then skipped, because they matter only before a change.
         """
-        reader = self._kube if refresh else self._cache
+        reader = self._context.kube if refresh else self._context.cache
         binding = ApiServerBinding.model_validate(raw)
         namespace = binding.metadata.namespace
         workload, pods = await self._read_workload(binding)
@@ -113,7 +96,7 @@ class Observer:
     async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
         """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
         resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
-        errors = await keyspace.check_read_access(self._etcd, _desired_side(observed, resolved))
+        errors = await keyspace.check_read_access(self._context.etcd, _desired_side(observed, resolved))
         return {**errors, **resolved.unavailable, **resolved.refused}
 
     async def compare_data(self, observed: Observation, desired: EtcdClientConfig) -> Comparison:
@@ -135,7 +118,7 @@ class Observer:
             return Comparison(servers=servers, problem=str(error))
         current = StorageConfig(servers=tuple(old.addresses), addresses=old.addresses, tls=identity, prefix=prefix)
         result = await keyspace.compare_keyspaces(
-            self._etcd,
+            self._context.etcd,
             current=current,
             desired=_desired_side(observed, new),
             timeout_seconds=COMPARISON_TIMEOUT_SECONDS,
@@ -158,7 +141,7 @@ class Observer:
 
     async def _read_file(self, namespace: str, source: FileSource) -> bytes:
         resource: Resource = SECRETS if source.kind == "Secret" else CONFIGMAPS
-        manifest = await self._kube.get(resource, namespace, source.name) or {}
+        manifest = await self._context.kube.get(resource, namespace, source.name) or {}
         value = (manifest.get("data") or {}).get(source.key)
         if value is None:
             raise _UnreadableFileError(f"{source.kind} {source.name} has no key {source.key}")
@@ -166,7 +149,9 @@ class Observer:
 
     async def _with_control_plane(self, base: Observation) -> Observation:
         """Add the kubeadm control plane, or the reason it is unreachable, to the observation."""
-        image, control_plane = await asyncio.gather(self._images.name(), self._planes.observe(base.binding))
+        image, control_plane = await asyncio.gather(
+            self._context.agent_image.name(), self._planes.observe(base.binding)
+        )
         if isinstance(control_plane, Problem):
             return replace(base, unreachable=control_plane, agent_image=image)
         pods = tuple(node.api_server for node in control_plane.nodes if node.api_server)
@@ -208,11 +193,11 @@ class Observer:
         namespace, target = binding.metadata.namespace, binding.spec.target
         resource = DEPLOYMENTS if target.deployment else STATEFULSETS
         reference = target.deployment or target.stateful_set
-        workload = await self._kube.get(resource, namespace, reference.name) if reference else None
+        workload = await self._context.kube.get(resource, namespace, reference.name) if reference else None
         if workload is None:
             return None, ()
         selector = selector_query(workload["spec"]["selector"])
-        pods = await self._kube.list(PODS, namespace, selector=selector, fields=UNFINISHED_PODS)
+        pods = await self._context.kube.list(PODS, namespace, selector=selector, fields=UNFINISHED_PODS)
         return Workload(workload), tuple(map(Pod, pods))
 
     async def _list_related_bindings(
@@ -224,17 +209,18 @@ class Observer:
         the kubeadm bindings of all namespaces, because two kubeconfigs can point to one cluster.
         """
         binding = observed.binding_summary
-        namespaces: Sequence[str] | None = binding_namespaces(cluster, self._namespaces)
+        watched = self._context.settings.watch_namespaces  # Empty means all.
+        namespaces: Sequence[str] | None = binding_namespaces(cluster, watched)
         if "kubeadm" in binding.target:
-            namespaces = self._namespaces or None
-        return await self._cache.list_bindings(
+            namespaces = watched or None
+        return await self._context.cache.list_bindings(
             namespaces, binding.cluster, same_target_as=observed.raw, refresh=refresh
         )
 
     async def _host_addresses(self) -> frozenset[str] | None:
         """Return the host cluster's API server addresses, or None if the operator cannot read them."""
         try:
-            slices = await self._kube.list(ENDPOINTSLICES, "default", labels=_HOST_SERVICE_LABELS)
+            slices = await self._context.kube.list(ENDPOINTSLICES, "default", labels=_HOST_SERVICE_LABELS)
         except (Forbidden, NotFound):
             return None
         return frozenset(

@@ -4,7 +4,6 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from etcd_operator.controllers.binding.plan import field_managers, kubeadm, rules, served_data, stray_writes
-from etcd_operator.controllers.binding.plan.kubeadm import Wait
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch
 from etcd_operator.controllers.binding.plan.messages import target_name
 from etcd_operator.controllers.binding.plan.secret_copy import sync_secret_copy
@@ -120,8 +119,8 @@ def _plan_nodes(observed: Observation, desired: EtcdClientConfig) -> BindingPlan
     step = stray_writes.check_consent(observed) or kubeadm.plan_node_step(observed, desired)
     if isinstance(step, Problem):
         return BindingPlan(problem=step)
-    if isinstance(step, Wait):
-        return BindingPlan(waiting=step.message, requeue_after=step.seconds)
+    if isinstance(step, BindingPlan):
+        return step
     if step is None:
         patch = kubeadm_config_patch(observed.kubeadm_config, desired, observed.identity)
         return _proceed(*patch_kubeadm_config(observed, patch)) if patch else BindingPlan()

@@ -5,7 +5,6 @@ from datetime import timedelta
 
 from etcd_operator.controllers.binding.plan import kubeadm, migration
 from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
-from etcd_operator.controllers.binding.plan.kubeadm import Wait
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_revert_patch
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_kubeadm_config, patch_object
 from etcd_operator.controllers.binding.state.client_config import workload_revert_patch
@@ -74,7 +73,7 @@ def _revert_nodes(observed: Observation) -> BindingPlan:
     match unreachable or kubeadm.plan_revert_step(observed):
         case Problem(message=message):
             return replace(RETRY, events=(_revert_failed(f"{message} {_RETAIN_HINT}"),))
-        case Wait():
+        case BindingPlan():
             return RETRY
         case None:
             patch = kubeadm_revert_patch(observed.kubeadm_config, observed.identity)

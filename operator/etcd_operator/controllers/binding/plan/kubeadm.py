@@ -8,13 +8,18 @@ nothing.
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan.kubeadm_config import original_flags
 from etcd_operator.controllers.binding.plan.messages import MIGRATION_HINT, waiting_reason
-from etcd_operator.controllers.binding.plan.steps import AgentStep, DeleteAgent, DeleteAgentSecret, StartAgent
+from etcd_operator.controllers.binding.plan.steps import (
+    AgentStep,
+    BindingPlan,
+    DeleteAgent,
+    DeleteAgentSecret,
+    StartAgent,
+)
 from etcd_operator.controllers.binding.resources import (
     AGENT_IMAGE_ANNOTATION,
     CONTAINER,
@@ -59,15 +64,8 @@ _AGENT_BASE_TIMEOUT = timedelta(minutes=10)
 _NOT_READY_POLL_SECONDS = 5.0
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Wait:
-    """Wait for what `message` describes, and reconcile again after `seconds`."""
-
-    message: str
-    seconds: float = 1.0
-
-
-NodeStep = AgentStep | Wait | Problem
+#: A `BindingPlan` has no steps here. It says what the binding waits for.
+NodeStep = AgentStep | BindingPlan | Problem
 
 
 def plan_node_step(observed: Observation, desired: EtcdClientConfig) -> NodeStep | None:
@@ -130,7 +128,7 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
     ]
     for node, pod in own_agents:
         if node.name not in originals and BOUND_BY in pod.annotations and _has_just_finished(observed, pod):
-            return Wait(message=f"Waiting for node {node.name} to report its new API server pod.")
+            return _wait(f"Waiting for node {node.name} to report its new API server pod.")
     return next((DeleteAgent(node=node.name, pod=pod) for node, pod in own_agents), None)
 
 
@@ -239,7 +237,7 @@ def _next_step(observed: Observation, tasks: Mapping[str, Task], files: Mapping[
             if has_arguments and node.name not in unhealthy:
                 renewable.append(node)
 
-    blocker: Problem | Wait | None
+    blocker: Problem | BindingPlan | None
     if failed_renewals:
         blocker = failed_renewals[0]
     elif outdated:
@@ -252,13 +250,17 @@ def _next_step(observed: Observation, tasks: Mapping[str, Task], files: Mapping[
     return _run_agent(observed, renewable[0], tasks[renewable[0].name], files) if renewable else blocker
 
 
-def _wait_before_restart(node: ControlPlaneNode, unhealthy: Sequence[str]) -> Wait | None:
+def _wait(message: str, *, seconds: float = 1.0) -> BindingPlan:
+    return BindingPlan(waiting=message, requeue_after=seconds)
+
+
+def _wait_before_restart(node: ControlPlaneNode, unhealthy: Sequence[str]) -> BindingPlan | None:
     """Wait until the node and all other API servers are ready."""
     others = [name for name in unhealthy if name != node.name]
     if node.ready and not others:
         return None
     subject = f"the API server on node {others[0]}" if others else f"node {node.name}"
-    return Wait(message=f"Waiting for {subject} to become ready.", seconds=_NOT_READY_POLL_SECONDS)
+    return _wait(f"Waiting for {subject} to become ready.", seconds=_NOT_READY_POLL_SECONDS)
 
 
 def _run_agent(observed: Observation, node: ControlPlaneNode, task: Task, files: Mapping[str, bytes]) -> NodeStep:
@@ -272,7 +274,7 @@ def _run_agent(observed: Observation, node: ControlPlaneNode, task: Task, files:
         return StartAgent(node=node.name, task=task, files=files)
     ran_same_task = task_digest(node.agent) == task.digest(files)
     if ran_same_task and _has_just_finished(observed, node.agent):
-        return Wait(message=f"Waiting for node {node.name} to report its new API server pod.")
+        return _wait(f"Waiting for node {node.name} to report its new API server pod.")
     return DeleteAgent(node=node.name, pod=node.agent, drifted=ran_same_task and not node.has_flags(task.flags))
 
 
@@ -317,7 +319,7 @@ def _handle_unfinished_agent(
     image = pod.annotations.get(AGENT_IMAGE_ANNOTATION, observed.agent_image)
     outdated = task_digest(pod) != digest or observed.agent_image not in ("", image)
     outdated |= has_outdated_settings(pod, observed.binding.spec.agent or HelperSpec())
-    is_waiting = bool(waiting_reason(pod)) and pod.container(CONTAINER).running is None
+    is_waiting = any(container.is_stuck for container in pod.containers) and pod.container(CONTAINER).running is None
     should_replace = outdated and (not is_started or is_waiting)
     if not pod.is_terminating and (should_replace or not (is_started or may_start)):
         return DeleteAgent(node=node.name, pod=pod)
@@ -330,7 +332,7 @@ def _handle_unfinished_agent(
             " cluster.",
         )
     activity = "running" if is_started else "pending"
-    return Wait(message=f"Pod kube-system/{name} is {activity} on node {node.name}{waiting_reason(pod)}.")
+    return _wait(f"Pod kube-system/{name} is {activity} on node {node.name}{waiting_reason(pod)}.")
 
 
 def _has_arguments(observed: Observation, node: ControlPlaneNode, task: Task) -> bool:

@@ -31,6 +31,6 @@ def waiting_reason(pod: Pod) -> str:
     """Return why a container cannot start, as a message suffix in parentheses. A normal startup gives ""."""
     for container in pod.containers:
         waiting = container.waiting
-        if waiting and waiting.reason not in ("", "ContainerCreating", "PodInitializing"):
+        if waiting and container.is_stuck:
             return f" ({waiting.reason}: {waiting.message})" if waiting.message else f" ({waiting.reason})"
     return ""

@@ -5,7 +5,7 @@ from pathlib import Path
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, PODS, SECRETS
-from etcd_operator.controllers.binding.observe.guest_objects import known_fields
+from etcd_operator.controllers.binding.observe.target_objects import known_fields
 from etcd_operator.core.kube.views import Pod
 
 

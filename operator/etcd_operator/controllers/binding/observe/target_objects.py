@@ -1,22 +1,21 @@
-"""The fields that the operator reads from the objects of a kubeadm cluster, with their types and limits.
+"""The fields that the operator reads from the objects of a target cluster, with their types and limits.
 
 The user's kubeconfig can point to any server, so the responses are untrusted. Fields that are not listed are dropped.
 """
 
-from datetime import datetime
 from typing import Annotated, Any, Required, TypeVar
 
 from pydantic import AfterValidator, Field, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import parse_timestamp
 
 T = TypeVar("T")
 
 
 def _validate_time(text: str) -> str:
-    if datetime.fromisoformat(text).tzinfo is None:
-        raise ValueError("the time has no zone")
+    parse_timestamp(text)
     return text
 
 
