@@ -7,12 +7,11 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.restore.execute import RestoreExecutor
 from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan.rules import plan_restore
-from etcd_operator.controllers.restore.plan.steps import SetRequest
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.controllers.restore.status import build_status, refresh_finished_status
 from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.steps import Plan
+from etcd_operator.core.steps import MergePatch, Plan
 from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
 
 
@@ -58,7 +57,8 @@ class EtcdRestoreController(BaseController[Memory]):
         """Write the status if it changed, and return whether it was written."""
         status = build_status(observed, plan.problem)
         events = []
-        if not any(isinstance(step, SetRequest) and step.event for step in plan.steps):
+        # The patch that submits a request emits its own event.
+        if not any(isinstance(step, MergePatch) and step.event for step in plan.steps):
             is_degraded = any(item.type == "Degraded" and item.status == "True" for item in status.conditions)
             before = observed.restore.status.conditions
             events = transition_events(before, status.conditions, "Restored", warning=is_degraded)

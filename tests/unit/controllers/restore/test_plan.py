@@ -6,10 +6,9 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.plan.rules import plan_restore
-from etcd_operator.controllers.restore.plan.steps import SetRequest
 from etcd_operator.controllers.restore.state import (
     Observation,
     SafetySnapshot,
@@ -20,7 +19,7 @@ from etcd_operator.controllers.restore.state import (
 from etcd_operator.controllers.restore.status import build_status
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
-from etcd_operator.core.steps import Create, Plan
+from etcd_operator.core.steps import Create, MergePatch, Plan
 from support.merge_patch import merged
 from support.restores import NEW_CLUSTER, NEW_CLUSTER_REQUEST_ID, NOW, REQUEST_ID, SOURCE, cluster, restore_observation
 
@@ -46,9 +45,10 @@ def created(observed: Observation) -> Manifest:
 
 def requested(observed: Observation) -> RestoreRequest:
     step = plan_restore(observed).steps[-1]
-    assert isinstance(step, SetRequest)
-    assert step.request is not None
-    return step.request
+    assert isinstance(step, MergePatch)
+    request = RestoreRequest.from_annotations(step.body["metadata"]["annotations"])
+    assert request is not None
+    return request
 
 
 def test_restore_records_backup_then_snapshots_then_requests() -> None:
@@ -173,8 +173,8 @@ def test_rollback_before_restore_requests_nothing() -> None:
 @pytest.mark.parametrize("state", ["Completed", "RollingBack"])
 def test_canceled_rollback_is_withdrawn(state: str) -> None:
     (step,) = plan_restore(restore_observation(cluster(state=state, request={"rollback": True}))).steps
-    assert isinstance(step, SetRequest)
-    assert step.request is None
+    assert isinstance(step, MergePatch)
+    assert step.body == {"metadata": {"annotations": {RESTORE_ANNOTATION: None}}}
 
 
 def test_refused_rollback_leaves_restore_done() -> None:

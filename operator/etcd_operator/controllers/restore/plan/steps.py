@@ -10,18 +10,7 @@ from etcd_operator.core.backup.restorable import damaged_backup_status
 from etcd_operator.core.kube.conditions import Event, as_json
 from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_FINALIZER, RESTORE_SOURCE, Manifest
 from etcd_operator.core.problem import sentences
-from etcd_operator.core.steps import Patch, Step, describe_object, update_metadata
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SetRequest(Patch):
-    """Annotate the EtcdCluster with the request, or withdraw the request if it is None."""
-
-    request: RestoreRequest | None
-
-    def changes(self) -> Manifest:
-        value = self.request.model_dump_json(by_alias=True, exclude_none=True) if self.request else None
-        return {"metadata": {"annotations": {RESTORE_ANNOTATION: value}}}
+from etcd_operator.core.steps import MergePatch, Step, describe_object, update_metadata
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -36,15 +25,16 @@ class MarkDamaged(Step):
 
 
 def set_request(observed: Observation, request: RestoreRequest | None, event: Event | None = None) -> Step:
-    """Return a step that fails if the EtcdCluster has changed since it was read.
+    """Annotate the EtcdCluster with the request, or withdraw the request if it is None.
 
-    Another restore may have been requested, or the members may have begun to switch to the restored data.
+    The step fails if the EtcdCluster has changed since it was read. Another restore may have been requested, or the
+    members may have begun to switch to the restored data.
     """
     assert observed.cluster is not None
     version = observed.cluster.metadata.resource_version
-    return SetRequest(
-        kind="EtcdCluster", name=observed.cluster_name, resource_version=version, request=request, event=event
-    )
+    value = request.model_dump_json(by_alias=True, exclude_none=True) if request else None
+    body = {"metadata": {"annotations": {RESTORE_ANNOTATION: value}}}
+    return MergePatch(kind="EtcdCluster", name=observed.cluster_name, resource_version=version, body=body, event=event)
 
 
 def submit(observed: Observation, request: RestoreRequest, event: Event | None = None) -> tuple[Step, ...]:
