@@ -115,7 +115,7 @@ def check_hashes(etcd: Etcd) -> None:
     }
     print(f"HashKV at revision {revision}: {hashes}", flush=True)
     assert len(hashes) == 3
-    assert len({(one.hash, one.compact_revision, one.hash_revision) for one in hashes.values()}) == 1, hashes
+    assert len({(one.hash, one.compact_revision) for one in hashes.values()}) == 1, hashes
 
 
 def check_coverage(recorder: Recorder, storm: Storm, minutes: float) -> None:

@@ -63,9 +63,8 @@ async def test_probe_reports_the_full_status_of_a_healthy_cluster(tmp_path: Path
             assert report.db_size >= report.db_size_in_use > 0
             assert report.raft_index >= report.raft_applied_index > 0
             if minor(version) == "3.5":
-                assert (report.db_quota, report.storage_version) == (None, None)
+                assert report.storage_version is None
             else:  # A new cluster reports storage version 3.5 for up to 5 seconds.
-                assert report.db_quota == 2**31
                 assert report.storage_version in ("3.5.0", f"{minor(version)}.0")
         assert await etcd.client.alarms(etcd.endpoint("m0")) == ()
         hashes = {await hash_of(etcd, name) for name in etcd.members}
@@ -221,7 +220,6 @@ async def test_exceeded_quota_raises_an_alarm_that_can_be_disarmed(tmp_path: Pat
             await exhaust_quota(etcd, endpoint)
         assert raised.value.kind == ErrorKind.NO_SPACE
         report = await etcd.client.status(endpoint)
-        assert report.db_quota == 2 * 1024 * 1024
         assert any("NOSPACE" in error for error in report.errors)
         (alarm,) = await etcd.client.alarms(endpoint)
         assert (alarm.kind, alarm.member_id) == (AlarmKind.NOSPACE, report.member_id)

@@ -65,9 +65,9 @@ _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
 )
 
 
-# Fields that etcd 3.6 added to StatusResponse and HashKVResponse (api/etcdserverpb/rpc.proto). The generated messages
+# Fields that etcd 3.6 added to StatusResponse (api/etcdserverpb/rpc.proto). The generated messages
 # are older, but protobuf preserves unknown fields, so we read them by number.
-_STORAGE_VERSION, _DB_QUOTA, _DOWNGRADE_INFO, _DOWNGRADE_TARGET, _HASH_REVISION = 11, 12, 13, 2, 4
+_STORAGE_VERSION, _DOWNGRADE_INFO, _DOWNGRADE_TARGET = 11, 13, 2
 
 
 def _no_count(_method: str, _outcome: str) -> None:
@@ -154,7 +154,6 @@ class EtcdClient:
             revision=response.header.revision,
             db_size=response.dbSize,
             db_size_in_use=response.dbSizeInUse,
-            db_quota=_number(extra_fields.get(_DB_QUOTA)),
             storage_version=_text(extra_fields.get(_STORAGE_VERSION)),
             downgrade_target=_downgrade_target(downgrade) if isinstance(downgrade, bytes) else None,
             errors=tuple(error[:MAX_DETAIL_CHARS] for error in response.errors),
@@ -181,7 +180,6 @@ class EtcdClient:
             revision=response.header.revision,
             hash=response.hash,
             compact_revision=response.compact_revision,
-            hash_revision=_number(_unknown_fields(response).get(_HASH_REVISION)),
         )
 
     # Membership and maintenance
@@ -650,10 +648,6 @@ def _unknown_fields(message: Any) -> dict[int, Any]:
 
 def _text(data: Any) -> str | None:
     return data[: limits.MAX_VERSION_CHARS].decode(errors="replace") if isinstance(data, bytes) else None
-
-
-def _number(data: Any) -> int | None:
-    return data if isinstance(data, int) else None
 
 
 def _downgrade_target(downgrade_info: bytes) -> str | None:

@@ -116,7 +116,7 @@ class Alarm:
 class MemberReport:
     """One member's Status response. A member responds even without a leader, so this does not prove quorum.
 
-    `leader_id` is 0 if the member knows no leader. Sizes and the quota are in bytes. `db_quota`, `storage_version` and
+    `leader_id` is 0 if the member knows no leader. Sizes are in bytes. `storage_version` and
     `downgrade_target` are None before etcd 3.6. `downgrade_target` is also None unless a downgrade is enabled.
     """
 
@@ -131,7 +131,6 @@ class MemberReport:
     revision: int
     db_size: int
     db_size_in_use: int
-    db_quota: int | None = None
     storage_version: str | None = None
     downgrade_target: str | None = None
     errors: tuple[str, ...] = ()
@@ -199,12 +198,11 @@ class MemberList:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KeyHash:
-    """A HashKV response. It covers `compact_revision` to `hash_revision`, which is None in etcd 3.5."""
+    """A HashKV response. It covers the revisions from `compact_revision` to the requested one."""
 
     revision: int
     hash: int
     compact_revision: int
-    hash_revision: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

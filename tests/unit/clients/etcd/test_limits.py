@@ -147,7 +147,7 @@ async def test_malformed_response_is_an_etcd_error(member: Member, call: Call) -
 async def test_new_status_fields_of_another_type_are_ignored(member: Member) -> None:
     member.response = b"\x58\x01" + b"\x62\x01\xff" + b"\x68\x01"  # Fields 11, 12 and 13.
     result = await member.client.status(member.endpoint)
-    assert (result.storage_version, result.db_quota, result.downgrade_target) == (None, None, None)
+    assert (result.storage_version, result.downgrade_target) == (None, None)
 
 
 @pytest.mark.parametrize("length", [8000, 1024**2])
