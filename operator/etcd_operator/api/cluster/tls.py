@@ -75,10 +75,31 @@ class CAReservation(ApiModel):
     """
 
 
-class PeerTLS(ApiModel):
-    """TLS between members."""
+class _CertificateSource(ApiModel):
+    """The fields that peer and client TLS share. Each side describes and validates its own `mode`."""
 
     rules: ClassVar[tuple[Rule, ...]] = _SOURCE_RULES
+
+    mode: Literal["Managed", "Provided", "Issuer", "Disabled"] = "Managed"
+    secret_ref: LocalObjectReference | None = None
+    """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
+
+    You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
+    """
+    issuer_ref: IssuerReference | None = None
+    """The cert-manager issuer that signs the certificates. Required for mode Issuer.
+
+    Changing the issuer or its root CA starts a CA rotation.
+    """
+    ca_secret_ref: LocalObjectReference | None = None
+    """Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
+
+    If it is set, certificates from other CAs are rejected.
+    """
+
+
+class PeerTLS(_CertificateSource):
+    """TLS between members."""
 
     mode: Annotated[
         Literal["Managed", "Provided", "Issuer", "Disabled"],
@@ -95,27 +116,10 @@ class PeerTLS(ApiModel):
 
     Provided and Issuer require etcd 3.5.15 or later, which accepts only the members' own common name on the peer port.
     """
-    secret_ref: LocalObjectReference | None = None
-    """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
-
-    You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
-    """
-    issuer_ref: IssuerReference | None = None
-    """The cert-manager issuer that signs the certificates. Required for mode Issuer.
-
-    Changing the issuer or its root CA starts a CA rotation.
-    """
-    ca_secret_ref: LocalObjectReference | None = None
-    """Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
-
-    If it is set, certificates from other CAs are rejected.
-    """
 
 
-class ClientTLS(ApiModel):
+class ClientTLS(_CertificateSource):
     """TLS between clients and members."""
-
-    rules: ClassVar[tuple[Rule, ...]] = _SOURCE_RULES
 
     mode: Annotated[
         Literal["Managed", "Provided", "Issuer", "Disabled"],
@@ -131,21 +135,6 @@ class ClientTLS(ApiModel):
     every client certificate from the same root CA is accepted, so clients of clusters that share a CA can access all of
     those clusters; see sharedWithNamespaces. Disabled: anyone who can reach the Service can read and write all keys;
     use only for testing.
-    """
-    secret_ref: LocalObjectReference | None = None
-    """Secret with a self-signed CA certificate in tls.crt and its key in tls.key, both PEM. Required for mode Provided.
-
-    You can use the Secret of a cert-manager Certificate with isCA set. Replacing the CA starts a CA rotation.
-    """
-    issuer_ref: IssuerReference | None = None
-    """The cert-manager issuer that signs the certificates. Required for mode Issuer.
-
-    Changing the issuer or its root CA starts a CA rotation.
-    """
-    ca_secret_ref: LocalObjectReference | None = None
-    """Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
-
-    If it is set, certificates from other CAs are rejected.
     """
     extra_sans: Annotated[
         tuple[
