@@ -59,6 +59,7 @@ def _find_responding(kubectl: Kubectl, cluster: EtcdCluster, pods: Sequence[Pod]
         except KubectlError as error:
             if error.reason == "Forbidden":
                 raise
+            # Only etcd's own errors have this prefix. The member responded, and refused a client without a user.
             if "etcdserver:" in str(error):
                 return pod, has_client_tls(cluster)
             errors.append(f"{pod.name}: {error}")

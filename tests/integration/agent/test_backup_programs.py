@@ -105,7 +105,7 @@ async def save_task(etcd: LocalEtcd, name: str, uid: str, *, verify: str, recipi
         (certificate / file).write_bytes(content or b"")
     task = {
         "name": name,
-        "backup": uid,
+        "backup_uid": uid,
         "cluster": "a",
         "cluster_id": await cluster_id(etcd),
         "endpoints": {member_name: member.client_address for member_name, member in etcd.members.items()},

@@ -33,7 +33,7 @@ async def save_backup(etcd: LocalEtcd, store: Folder) -> BackupManifest:
         (certificate / file).write_bytes(content)
     task = Task(
         name="a",
-        backup="uid",
+        backup_uid="uid",
         cluster="a",
         cluster_id=hex_id((await etcd.client.status(endpoint)).cluster_id),
         endpoints={"m0": etcd.members["m0"].client_address},

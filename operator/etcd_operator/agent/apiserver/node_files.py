@@ -5,6 +5,7 @@ import stat
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
+from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.core.apiserver.task import KUBERNETES_DIR
 
 #: The kubelet ignores names that start with a dot (pkg/kubelet/config, file.go and file_linux.go), so it never reads
@@ -41,11 +42,7 @@ class Disk:
 
     def sync(self, folder: Path) -> None:
         """Flush a directory's entries to disk."""
-        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        sync_path(folder)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -36,14 +36,14 @@ class Task:
     """The backup to take.
 
     Attributes:
-        backup: UID of the EtcdBackup.
+        backup_uid: UID of the EtcdBackup.
         endpoints: `host:port` by member name.
         certificate: Directory with the client certificate, or "" without TLS.
         verify: "None", "Checksum" or "Restore".
     """
 
     name: str
-    backup: str
+    backup_uid: str
     cluster: str
     cluster_id: str
     endpoints: Mapping[str, str] = field(default_factory=dict)
@@ -52,7 +52,7 @@ class Task:
     namespace: str = ""
     #: The etcd cluster IDs that the same EtcdCluster had before it was restored.
     former_cluster_ids: Sequence[str] = ()
-    #: Find the stored backup with the ID `backup`, and never take a snapshot.
+    #: Find the stored backup with the ID `backup_uid`, and never take a snapshot.
     lookup_only: bool = False
     #: Fail instead of adopting a backup that an earlier EtcdBackup of the same name stored.
     must_be_new: bool = False
@@ -68,7 +68,7 @@ class Task:
         Names alone prove nothing, because Kubernetes clusters can share a store. The etcd cluster ID alone proves
         nothing either, because a copy of the volumes in another namespace has the same ID.
         """
-        if manifest.backup == self.backup:
+        if manifest.backup == self.backup_uid:
             return True
         if self.lookup_only or self.must_be_new:
             return False
@@ -122,7 +122,8 @@ class Upload:
         async with contextlib.aclosing(self._source.chunks) as chunks:
             yield self._source.first
             while block := await next_block(chunks):
-                yield block[0]
+                data, _remaining_bytes = block
+                yield data
 
 
 async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
@@ -130,7 +131,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     if existing := await stored_manifest(store, task.name):
         result = _reuse_existing(task, existing)
         # Verify again: the earlier EtcdBackup may have reported damage in its status, which is lost.
-        if task.verify != "None" and (task.lookup_only or existing.backup != task.backup):
+        if task.verify != "None" and (task.lookup_only or existing.backup != task.backup_uid):
             await _verify_stored(store, existing, progress)
         return result
     if task.lookup_only:
@@ -151,14 +152,14 @@ async def store_snapshot(
     upload = Upload(source, task.recipients, progress)
     try:
         async with contextlib.aclosing(upload.packed_chunks()) as packed:
-            await store.write(data_name(task.name, task.backup, encrypted=bool(task.recipients)), packed)
+            await store.write(data_name(task.name, task.backup_uid, encrypted=bool(task.recipients)), packed)
     except Exception as error:
         if upload.failure is not None:
             raise snapshot_error(source.member, upload.failure) from error
         raise
     manifest = BackupManifest(
         name=task.name,
-        backup=task.backup,
+        backup=task.backup_uid,
         namespace=task.namespace,
         cluster=task.cluster,
         cluster_id=task.cluster_id,
@@ -206,7 +207,7 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
     existing = await stored_manifest(store, task.name)
     if existing is None:
         raise StoreError(f"The manifest of backup {task.name} was created and then deleted during this backup.")
-    if existing.backup != task.backup:
+    if existing.backup != task.backup_uid:
         await store.delete(manifest.data_name)
         return _reuse_existing(task, existing)
     # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.

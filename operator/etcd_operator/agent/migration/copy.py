@@ -110,7 +110,7 @@ async def _save(
         snapshot = await start_snapshot(client, member.url, member.endpoint, answers, with_hash=False)
     backup = Task(
         name=task.backup_name,
-        backup=task.uid,
+        backup_uid=task.uid,
         namespace=task.namespace,
         cluster=task.name,
         cluster_id=task.source_cluster_id,

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import BinaryIO
 
+from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.helper.protocol import ErrorCode
 
@@ -24,7 +25,7 @@ def main(path: Path, size: int, sha256: str) -> None:
             message = "The file was modified during the upload, or damaged in transit. Run the command again."
             raise AgentError(ErrorCode.BACKUP_DAMAGED, message)
         partial.replace(path)
-        _sync_directory(path.parent)
+        sync_path(path.parent)
     except OSError as error:
         code = ErrorCode.INSUFFICIENT_SPACE if error.errno == errno.ENOSPC else ErrorCode.STORE_ERROR
         raise AgentError(code, f"Cannot write to the volume: {error.strerror}. Check its StorageClass.") from None
@@ -46,11 +47,3 @@ def _copy(source: BinaryIO, target: BinaryIO, size: int) -> str:
         target.flush()
         os.fsync(target.fileno())
     return digest.hexdigest()
-
-
-def _sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

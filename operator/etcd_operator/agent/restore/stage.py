@@ -12,6 +12,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.datadir.alarms import read_fences
@@ -21,7 +22,7 @@ from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import open_source
 from etcd_operator.agent.restore.snapshot_file import import_snapshot
 from etcd_operator.agent.restore.space import check_quota, check_volume_space
-from etcd_operator.agent.store.backends import Readable, sync_path
+from etcd_operator.agent.store.backends import Readable
 from etcd_operator.agent.store.errors import ObjectNotFoundError
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.etcd.fence import MAX_FENCES

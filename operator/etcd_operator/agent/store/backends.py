@@ -21,6 +21,7 @@ import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError
 from obstore.store import AzureStore, GCSStore, S3Store
 
+from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, summarize_error, translate_store_errors
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 
@@ -252,12 +253,3 @@ def _link_unless_exists(source: Path, destination: Path) -> bool:
             return False
         source.replace(destination)
     return True
-
-
-def sync_path(path: Path) -> None:
-    """Flush a file or directory to disk, so that it survives a power failure."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

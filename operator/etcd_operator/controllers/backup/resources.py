@@ -83,7 +83,7 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
     tls = any(url.startswith("https://") for url in members)
     task = {
         "name": backup.metadata.name,
-        "backup": backup.metadata.uid,
+        "backup_uid": backup.metadata.uid,
         "cluster": cluster.metadata.name,
         "cluster_id": cluster.status.cluster_id,
         "namespace": backup.metadata.namespace,
@@ -128,7 +128,7 @@ def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: 
     """
     task = {
         "name": backup.metadata.name,
-        "backup": stored_backup_id(backup),
+        "backup_uid": stored_backup_id(backup),
         "cluster": backup.spec.cluster_ref.name,
         "cluster_id": "",
         "verify": backup.spec.verify,

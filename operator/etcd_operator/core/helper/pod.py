@@ -41,8 +41,8 @@ class Purpose(StrEnum):
     MIGRATION_COPY = "migration-copy"
     #: Renews leases on the target for clients that still use the source. Task: the attempt ID.
     MIGRATION_LEASES = "migration-leases"
-    #: Makes the source accept writes again. Task: a digest of the attempt ID, the source, and whether the copy pod had
-    #: stopped.
+    #: Makes the source accept writes again. Task: a digest of the attempt ID and the pod's inputs. It changes when
+    #: the copy pod stops, because that pod can fence the source again, so only a later lift is final.
     MIGRATION_LIFT = "migration-lift"
     #: Compares the target with the source. Task: the attempt ID.
     MIGRATION_VERIFY = "migration-verify"

@@ -135,7 +135,16 @@ class CheckResult:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CopyTask:
+class FenceTask:
+    """The fields of every task in a cutover: the source, the cluster ID that it must have, and its fence."""
+
+    source: Connection
+    source_cluster_id: str
+    fence_id: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CopyTask(FenceTask):
     """Fence the source and save a backup to the store in `STORE_VARIABLE`. Progress is served as for any backup.
 
     The program never lifts the fence, so the source may be fenced after any failure. If the backup already exists, the
@@ -151,9 +160,6 @@ class CopyTask:
 
     subcommand: ClassVar[str] = "migration-copy"
 
-    source: Connection
-    source_cluster_id: str
-    fence_id: int
     backup_name: str
     uid: str
     namespace: str
@@ -172,7 +178,7 @@ class CopyResult:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class VerifyTask:
+class VerifyTask(FenceTask):
     """Wait, without a time limit, until the target serves the copy. Then prove that it equals the source.
 
     Errors: FENCE_LIFTED, SOURCE_CHANGED, SOURCE_ALARM, TARGET_NOT_FENCED, VERIFICATION_FAILED, WRONG_CLUSTER and
@@ -185,11 +191,8 @@ class VerifyTask:
 
     subcommand: ClassVar[str] = "migration-verify"
 
-    source: Connection
-    source_cluster_id: str
     target: Connection
     empty_target_cluster_id: str
-    fence_id: int
     revision: int
 
 
@@ -205,7 +208,7 @@ class VerifyResult:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class LiftTask:
+class LiftTask(FenceTask):
     """Disarm one fence on the source. The task succeeds once a quorum confirms that the alarm is gone.
 
     The result is empty. Errors: WRONG_CLUSTER and ETCD_ERROR. Both are retryable, because the source may become
@@ -214,13 +217,9 @@ class LiftTask:
 
     subcommand: ClassVar[str] = "migration-lift"
 
-    source: Connection
-    source_cluster_id: str
-    fence_id: int
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class LeasesTask:
+class LeasesTask(FenceTask):
     """Renew on the target the leases that are alive on the source. The result is empty.
 
     The program waits for the copy as a `VerifyTask` does. It ends when no lease is alive, or `LEASE_RENEWAL_SECONDS`
@@ -229,11 +228,8 @@ class LeasesTask:
 
     subcommand: ClassVar[str] = "migration-leases"
 
-    source: Connection
-    source_cluster_id: str
     target: Connection
     empty_target_cluster_id: str
-    fence_id: int
 
 
 MigrationTask = CheckTask | CopyTask | VerifyTask | LiftTask | LeasesTask

@@ -68,7 +68,7 @@ def sources(monkeypatch: pytest.MonkeyPatch) -> Sources:
 
 
 def begin(store: Bucket, cluster: str, *, uid: str = "", verify: str = "Checksum") -> asyncio.Task[dict[str, Any]]:
-    task = Task(name="daily", backup=uid or f"uid-{cluster}", cluster="a", cluster_id=cluster, verify=verify)
+    task = Task(name="daily", backup_uid=uid or f"uid-{cluster}", cluster="a", cluster_id=cluster, verify=verify)
     return asyncio.create_task(save(task, store, EtcdClient(), Progress()))
 
 
@@ -120,7 +120,7 @@ async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypat
     monkeypatch.setattr(store, "get", answers)
     monkeypatch.setattr(saving, "find_source", finds)
     sources.may_end["one"].set()
-    task = Task(name="daily", backup="uid", cluster="a", cluster_id="one", verify="None")
+    task = Task(name="daily", backup_uid="uid", cluster="a", cluster_id="one", verify="None")
     await save(task, store, EtcdClient(), progress)
     assert phases == ["Opening", "Connecting"]
 
@@ -160,7 +160,7 @@ async def test_failed_readback_writes_no_manifest(sources: Sources) -> None:
     assert await store.get("daily.json") is None
 
 
-ORIGINAL = Task(name="daily", backup="uid-one", namespace="home", cluster="a", cluster_id="one")
+ORIGINAL = Task(name="daily", backup_uid="uid-one", namespace="home", cluster="a", cluster_id="one")
 
 
 async def store_with_backup(sources: Sources) -> Bucket:
@@ -173,8 +173,8 @@ async def store_with_backup(sources: Sources) -> Bucket:
 @pytest.mark.parametrize(
     "task",
     [
-        replace(ORIGINAL, backup="new"),
-        replace(ORIGINAL, backup="new", cluster_id="two", former_cluster_ids=["one"]),
+        replace(ORIGINAL, backup_uid="new"),
+        replace(ORIGINAL, backup_uid="new", cluster_id="two", former_cluster_ids=["one"]),
         replace(ORIGINAL, cluster_id="", lookup_only=True),
     ],
 )
@@ -192,14 +192,14 @@ async def test_recreated_backup_finds_and_verifies_its_stored_backup(sources: So
 async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: dict[str, Any]) -> None:
     store = await store_with_backup(sources)
     with pytest.raises(AgentError, match="Choose another name"):
-        await save(replace(ORIGINAL, backup="new", **change), store, EtcdClient(), Progress())
+        await save(replace(ORIGINAL, backup_uid="new", **change), store, EtcdClient(), Progress())
 
 
 async def test_backup_that_must_be_new_fails_and_keeps_the_stored_backup(sources: Sources) -> None:
     store = await store_with_backup(sources)
     stored = await store.get("daily.json")
     with pytest.raises(AgentError, match="Choose another name") as refused:
-        await save(replace(ORIGINAL, backup="new", must_be_new=True), store, EtcdClient(), Progress())
+        await save(replace(ORIGINAL, backup_uid="new", must_be_new=True), store, EtcdClient(), Progress())
     assert not refused.value.retryable
     assert await store.get("daily.json") == stored
 

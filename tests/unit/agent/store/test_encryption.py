@@ -55,7 +55,13 @@ def mount_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[...,
 
 
 async def save_backup(store: Folder, **differs: Any) -> dict[str, Any]:
-    fields: dict[str, Any] = {"name": "daily", "backup": "uid", "cluster": "a", "recipients": [RECIPIENT], **differs}
+    fields: dict[str, Any] = {
+        "name": "daily",
+        "backup_uid": "uid",
+        "cluster": "a",
+        "recipients": [RECIPIENT],
+        **differs,
+    }
     return await save(Task(cluster_id="one", **fields), store, EtcdClient(), Progress())
 
 
@@ -185,7 +191,7 @@ async def test_backup_with_other_recipients_is_not_adopted(
 ) -> None:
     await save_backup(Folder(tmp_path), recipients=stored)
     with pytest.raises(AgentError, match=r"does not match spec\.encryption"):
-        await save_backup(Folder(tmp_path), backup="recreated", recipients=wanted)
+        await save_backup(Folder(tmp_path), backup_uid="recreated", recipients=wanted)
 
 
 async def test_safety_snapshot_for_an_encrypted_backup_is_never_plain_text(tmp_path: Path) -> None:

@@ -210,7 +210,7 @@ def job_variable(world: World, name: str) -> str:
 def test_imported_backup_completes_without_its_cluster() -> None:
     world = imported("home/nightly/original")
     task = json.loads(job_variable(world, TASK_VARIABLE))
-    assert (task["backup"], task["lookup_only"]) == ("original", True)
+    assert (task["backup_uid"], task["lookup_only"]) == ("original", True)
     world.finish_job(agent_result({**SAVE_RESULT, "backup": "original"}))
     world.settle()
     assert world.status["message"].startswith("Found an existing backup with this name from 2026-12-01 11:59 UTC.")
