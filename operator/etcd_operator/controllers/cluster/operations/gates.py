@@ -14,6 +14,7 @@ from enum import Enum, StrEnum
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE
 from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.restarts import members_to_restart
 
 
 class OperationName(StrEnum):
@@ -42,6 +43,7 @@ class Need(Enum):
     NO_CORRUPTION = "no CORRUPT alarm is active"
     NO_FENCE = "no fence is active"
     NO_MAINTENANCE = "no member is being defragmented"
+    NO_OUTDATED_MEMBER = "no member has yet to restart"
     HEALTHY = "all members are healthy"
     CAUGHT_UP = "no member lags behind the leader"
     READY = "all member pods are ready"
@@ -136,8 +138,13 @@ class Action(Enum):
     RESOLVE_NOSPACE = Gate(
         operation=OperationName.DEFRAGMENTATION,
         action="Defragment during a NOSPACE alarm, and disarm it",
-        waits_for=(*_DATA_OPERATIONS, OperationName.RESTART),
-        needs=(Need.NOT_PAUSED, Need.RUNNING, *(need for need in _STABLE if need is not Need.READY)),
+        waits_for=_DATA_OPERATIONS,
+        needs=(
+            Need.NOT_PAUSED,
+            Need.RUNNING,
+            Need.NO_OUTDATED_MEMBER,
+            *(need for need in _STABLE if need is not Need.READY),
+        ),
         note="Other operations may need writes to finish. A restart comes first, because it may raise the quota.",
     )
     DELETE_OLD_DATA = Gate(
@@ -215,6 +222,8 @@ def _describe_unmet_need(state: ClusterState, need: Need, members: Sequence[Memb
             return [FENCED_MESSAGE] if membership.fences else []
         case Need.NO_MAINTENANCE:
             return [member.maintenance.message for member in members if member.maintenance]
+        case Need.NO_OUTDATED_MEMBER:
+            return [f"Member {member.name} must restart first." for member in members_to_restart(state)]
         case Need.HEALTHY:
             return [member.unhealthy_message for member in members if not member.healthy]
         case Need.CAUGHT_UP:

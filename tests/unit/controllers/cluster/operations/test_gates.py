@@ -9,7 +9,18 @@ import pytest
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import answer, down, make_applied, make_state, observation, with_answer, with_pod, with_spec
+from support.builders import (
+    answer,
+    down,
+    edited,
+    make_applied,
+    make_state,
+    observation,
+    with_answer,
+    with_pod,
+    with_spec,
+)
+from unit.controllers.cluster.operations.test_rollout import simulate_restart, sync_objects, with_changed_option
 
 
 def cause(observed: Observation, action: Action) -> OperationName | Need | None:
@@ -101,3 +112,13 @@ def test_staging_blocks_only_what_cannot_help_it(action: Action, expected: Opera
     restore = PendingRestore(id="r", request_hash="", phase="Staging", since="", source="before", directory_id="copy")
     blocker = find_blocker(replace(state, applied=replace(state.applied, restore=restore)), action)
     assert (blocker.cause if blocker else None) is expected
+
+
+def test_unready_pod_at_the_end_of_a_rollout_does_not_prolong_a_nospace_alarm() -> None:
+    observed = with_changed_option()
+    assert cause(observed, Action.RESOLVE_NOSPACE) is Need.NO_OUTDATED_MEMBER
+    for name in ("a-1", "a-2", "a-0"):
+        observed = simulate_restart(sync_objects(observed), name)
+    observed = edited(observed, "pods", "a-0", lambda pod: pod["status"].update(conditions=[]))
+    assert cause(observed, Action.DEFRAGMENT) is OperationName.RESTART
+    assert cause(observed, Action.RESOLVE_NOSPACE) is None

@@ -9,12 +9,9 @@ import pytest
 from etcd_operator.api.base import Condition
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, MoveLeader, Outcome
 from etcd_operator.controllers.cluster.operations.healing.grace_period import Remediation, choose_remediation
-from etcd_operator.controllers.cluster.operations.rollout.restart import (
-    describe_rolling_restart,
-    is_restarting,
-    members_to_restart,
-)
+from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart, is_restarting
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.restarts import members_to_restart
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.kube import names as n
 from support.builders import (

@@ -6,7 +6,6 @@ transfers leadership and goes last. A member that does not recover stops the rol
 """
 
 from dataclasses import replace
-from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
@@ -26,27 +25,8 @@ from etcd_operator.controllers.cluster.state.applied.upgrade import UPGRADE_SNAP
 from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_for
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.restarts import members_to_restart
 from etcd_operator.core.problem import sentences
-
-#: After this time, a pod is certain to have the current files. Mounted Secrets lag by up to 90 s.
-SECRET_MOUNT_TIMEOUT = timedelta(minutes=2)
-
-
-def members_to_restart(state: ClusterState) -> tuple[MemberState, ...]:
-    """Return the members whose configuration file or pod is outdated.
-
-    Without a target hash, no configuration file counts as outdated, but outdated pods are still replaced.
-    """
-    applied = state.applied
-    if not applied.bootstrapped:
-        return ()
-    return tuple(
-        member
-        for member in state.membership.members
-        if (applied.target_hash and applied.hash_of(member.name) != applied.target_hash)
-        or (member.active_pod and is_outdated(applied, member.name, member.active_pod))
-        or _missed_new_ca(state, member)
-    )
 
 
 def is_restarting_members(state: ClusterState) -> bool:
@@ -56,16 +36,6 @@ def is_restarting_members(state: ClusterState) -> bool:
     if state.applied.is_rolling_out or members_to_restart(state):
         return True
     return any(is_restarting(state, member) for member in state.membership.members)
-
-
-def _missed_new_ca(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member rejects the new CA, which means that its pod started with an outdated CA bundle."""
-    rotating_ca, pod = state.rotating_ca, member.pod
-    if rotating_ca is None or pod is None or pod.is_terminating:
-        return False
-    handshake = state.observed.handshakes.get((rotating_ca.side, member.name))
-    age = pod.age(state.observed.at)
-    return handshake is not None and not handshake.accepted and age > SECRET_MOUNT_TIMEOUT
 
 
 def restart_next_member(state: ClusterState) -> Plan | None:
