@@ -97,6 +97,12 @@ class Action(Enum):
         needs=_STABLE,
         note="The scale-up waits instead, so that new members start with the new spec.",
     )
+    DOWNGRADE_MEMBER = Gate(
+        operation=OperationName.RESTART,
+        action="Give a member an older minor version",
+        waits_for=(OperationName.RESTORE,),
+        note="The backup may be too new for the older version.",
+    )
     ROTATE_CA = Gate(
         operation=OperationName.CA_ROTATION,
         action="Begin a phase of a CA rotation",
@@ -121,7 +127,7 @@ class Action(Enum):
         operation=OperationName.EXPANSION,
         action="Replace such a member while a volume is full",
         needs=_STABLE,
-        note="The full volume may be what blocks the other operations.",
+        note="The full volume may be what blocks the other operations. Only members that are being added come first.",
     )
     DEFRAGMENT = Gate(
         operation=OperationName.DEFRAGMENTATION,
@@ -180,9 +186,9 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Blocker:
-    """The entry of a gate that applies. Decisions use `cause`, and the status shows `message`."""
+    """Why an action must wait. `cause` is the gate's entry, or `None` for an operation's own check."""
 
-    cause: OperationName | Need
+    cause: OperationName | Need | None
     message: str
 
 

@@ -3,11 +3,12 @@
 Quorum recovery and restore both replace the member list. That is safe only after every old pod is gone.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Plan, Step
+from etcd_operator.controllers.cluster.operations.gates import Blocker
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
@@ -63,14 +64,14 @@ def _claims_of(pod: Pod) -> list[str]:
     return [volume["persistentVolumeClaim"]["claimName"] for volume in volumes if "persistentVolumeClaim" in volume]
 
 
-def describe_pending_shutdown(state: ClusterState, pods: Iterable[Pod]) -> str | None:
-    """Describe what the shutdown is waiting for, or return `None` once it is confirmed that no member runs."""
-    if message := " ".join(describe_stopping_pod(state, pod) for pod in pods):
-        return message
+def shutdown_blocker(state: ClusterState, pods: Sequence[Pod]) -> Blocker | None:
+    """Return what the shutdown is waiting for, or `None` once it is confirmed that no member runs."""
+    if pods:
+        return Blocker(None, " ".join(describe_stopping_pod(state, pod) for pod in pods))
     live = state.observed.stateful_set
     # The controller may still create pods until it has observed the latest spec.
     if live and live.status.get("observedGeneration", 0) < live.metadata.get("generation", 0):
-        return "Waiting for the StatefulSet controller to observe the scale-down."
+        return Blocker(None, "Waiting for the StatefulSet controller to observe the scale-down.")
     return None
 
 

@@ -5,7 +5,10 @@ The quota applies to the file size. Deletion and compaction do not shrink the fi
 """
 
 from etcd_operator.controllers.cluster.operations.common.steps import CommitDatabase, DisarmAlarm, Plan
-from etcd_operator.controllers.cluster.operations.defragmentation.runs import defragmentation_status, describe_blocker
+from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
+    defragmentation_blocker,
+    defragmentation_status,
+)
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import (
     NEAR_QUOTA_FRACTION,
     has_nospace_alarm,
@@ -29,7 +32,7 @@ def resolve_nospace_alarm(state: ClusterState) -> Plan | None:
     disarming NOSPACE would allow writes despite that alarm. See `corruption`.
     """
     alarms, via_member = _nospace_alarms(state), member_for_requests(state)
-    if not alarms or via_member is None or describe_blocker(state) or members_with_reclaimable_space(state):
+    if not alarms or via_member is None or defragmentation_blocker(state) or members_with_reclaimable_space(state):
         return None
     if not all(has_room(state, report.db_size) for _, report in member_reports(state)):
         reason = "Members update their reported database usage only after a commit."

@@ -18,7 +18,7 @@ from etcd_operator.api.cluster.defragmentation import (
 from etcd_operator.controllers.cluster.operations.common.steps import EtcdStep, Plan
 from etcd_operator.controllers.cluster.operations.defragmentation import triggers
 from etcd_operator.controllers.cluster.operations.defragmentation.triggers import has_nospace_alarm
-from etcd_operator.controllers.cluster.operations.gates import Action, Need, check_need, find_blocker
+from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, Need, check_need, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests, move_leader
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import claim_capacity
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -57,7 +57,7 @@ class Defragment(EtcdStep):
 def defragment_next_member(state: ClusterState) -> Plan | None:
     """Send the request to the member that the status records, or transfer leadership if only the leader remains."""
     run = running_defragmentation(state)
-    if run is None or describe_blocker(state) or member_for_requests(state) is None:
+    if run is None or defragmentation_blocker(state) or member_for_requests(state) is None:
         return None
     attempt, leader = run.current_member, state.membership.leader
     if attempt is None:
@@ -87,8 +87,8 @@ def defragmentation_status(state: ClusterState) -> DefragmentationStatus:
     need = triggers.find_need(state, status)
     if need is None:
         return status
-    if cause := triggers.describe_delay(state, need) or describe_blocker(state):
-        return status.model_copy(update={"waiting_for": cause})
+    if blocker := triggers.find_delay(state, need) or defragmentation_blocker(state):
+        return status.model_copy(update={"waiting_for": blocker.message})
     run = DefragmentationRun(phase="Running", trigger=need.trigger, started_at=now, remaining_members=need.members)
     accepted_request = request if need.trigger == "Request" else status.accepted_request
     return DefragmentationStatus(run=_choose_member(state, run), accepted_request=accepted_request)
@@ -140,11 +140,11 @@ def _choose_member(state: ClusterState, run: DefragmentationRun) -> Defragmentat
     if cause := _cancellation_cause(state, run.trigger):
         return _finish(state, run, "Canceled", "The defragmentation was canceled.", cause)
     member = min(remaining, key=lambda candidate: candidate is members.leader)
-    blocker = describe_blocker(state)
+    blocker = defragmentation_blocker(state)
     if not blocker and member is members.leader and members.voter_count > 1:
-        blocker = "It must transfer its leadership first."
+        blocker = Blocker(None, "It must transfer its leadership first.")
     if blocker:
-        message = sentences(f"Waiting to defragment {member.name}.", blocker)
+        message = sentences(f"Waiting to defragment {member.name}.", blocker.message)
         return run.model_copy(update={"current_member": None, "message": message})
     attempt = run.current_member
     if attempt is None or attempt.name != member.name:
@@ -181,20 +181,19 @@ def _finish(
     return run.model_copy(update=update)
 
 
-def describe_blocker(state: ClusterState) -> str | None:
+def defragmentation_blocker(state: ClusterState) -> Blocker | None:
     """Return why no member may be defragmented now, or `None` if one may."""
     if state.is_blocked(Scope.EVERYTHING) or state.proof.conflicts:
-        return "The operator cannot make changes yet."
+        return Blocker(None, "The operator cannot make changes yet.")
     if has_nospace_alarm(state):
-        blocker = find_blocker(state, Action.RESOLVE_NOSPACE)
-        return blocker.message if blocker else None
+        return find_blocker(state, Action.RESOLVE_NOSPACE)
     if blocker := find_blocker(state, Action.DEFRAGMENT):
-        return blocker.message
+        return blocker
     for member in state.membership.members:
         if message := _version_blocker(member) or _space_blocker(state, member):
-            return message
+            return Blocker(None, message)
     # Defragmenting a member that streams a backup blocks it until the stream ends (bbolt's Close waits for readers).
-    return "A backup is running." if state.observed.is_backup_running else None
+    return Blocker(None, "A backup is running.") if state.observed.is_backup_running else None
 
 
 def has_unwatched_blocker(state: ClusterState) -> bool:

@@ -19,6 +19,7 @@ from enum import IntEnum
 
 from etcd_operator.api.cluster.defragmentation import MAX_REQUEST_CHARACTERS, DefragmentationStatus, Trigger
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.operations.gates import Blocker
 from etcd_operator.controllers.cluster.state.applied.window import opening_time
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION, AlarmKind, MemberReport
@@ -134,16 +135,16 @@ def due_time(state: ClusterState, trigger: Trigger, not_before: datetime | None 
     return max(earliest, opens_at) if opens_at else None
 
 
-def describe_delay(state: ClusterState, need: PendingDefragmentation) -> str | None:
-    """Describe until when the defragmentation must wait, or return `None` if it is due."""
+def find_delay(state: ClusterState, need: PendingDefragmentation) -> Blocker | None:
+    """Return until when the defragmentation must wait, or `None` if it is due."""
     due_at = due_time(state, need.trigger, need.not_before)
     if due_at is None:
-        return "The maintenance window is invalid."
+        return Blocker(None, "The maintenance window is invalid.")
     if due_at <= state.observed.at:
         return None
     if due_at == need.not_before:
-        return f"The next defragmentation is due at {timestamp(due_at)}."
-    return f"The maintenance window opens at {timestamp(due_at)}."
+        return Blocker(None, f"The next defragmentation is due at {timestamp(due_at)}.")
+    return Blocker(None, f"The maintenance window opens at {timestamp(due_at)}.")
 
 
 def requested_value(cluster: EtcdCluster) -> str | None:

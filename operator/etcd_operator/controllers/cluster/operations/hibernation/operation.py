@@ -6,10 +6,7 @@ from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.operation import Operation, Report, ReportKind
-from etcd_operator.controllers.cluster.operations.common.shutdown import (
-    describe_pending_shutdown,
-    describe_stopping_pod,
-)
+from etcd_operator.controllers.cluster.operations.common.shutdown import describe_stopping_pod, shutdown_blocker
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.hibernation.rules import (
     describe_lost_volumes,
@@ -76,7 +73,8 @@ def _describe_shutdown(state: ClusterState) -> str | None:
     names, objects = state.applied.names, state.observed.objects
     if objects.replicas(names) or names.proxy in objects.deployments:
         return "Waiting for the operator to scale down the members and the proxies."
-    return describe_pending_shutdown(state, _pods(state)[:1])
+    blocker = shutdown_blocker(state, _pods(state)[:1])
+    return blocker.message if blocker else None
 
 
 def _status_fields(state: ClusterState) -> dict[str, object]:

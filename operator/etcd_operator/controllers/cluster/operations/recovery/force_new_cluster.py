@@ -18,10 +18,10 @@ from dataclasses import replace
 from etcd_operator.controllers.cluster.operations.common.shutdown import (
     correct_config_map,
     correct_stateful_set,
-    describe_pending_shutdown,
     describe_stopping_pod,
     pods_using_member_volumes,
     record_applied_state,
+    shutdown_blocker,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.recovery.bump import begin_bump, bump_revision, complete_switch
@@ -186,8 +186,10 @@ def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
         return Plan(steps=steps)
     comparing = is_comparing(state, recovery)
     remaining_pods = [pod for pod in pods_using_member_volumes(state) if not (comparing and reads_log(pod, recovery))]
-    if wait_reason := describe_pending_shutdown(state, remaining_pods):
-        return Plan(steps=_delete_recovery_pods(remaining_pods), waiting=f"{_describe_stage(recovery)} {wait_reason}")
+    if blocker := shutdown_blocker(state, remaining_pods):
+        return Plan(
+            steps=_delete_recovery_pods(remaining_pods), waiting=f"{_describe_stage(recovery)} {blocker.message}"
+        )
     if comparing:
         return compare_logs(state, recovery)
     member_record = applied.member_records.get(recovery.member) or _member_record_from_claim(state, recovery.member)

@@ -10,10 +10,10 @@ from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.cluster.operations.common.admission import with_checks
 from etcd_operator.controllers.cluster.operations.common.shutdown import (
     correct_stateful_set,
-    describe_pending_shutdown,
     pods_using_member_volumes,
     record_applied_state,
     record_restore,
+    shutdown_blocker,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import CheckApply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.restore.request import (
@@ -85,7 +85,7 @@ def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.
     if steps := correct_stateful_set(state, "Stopping the members to switch to the restored data."):
         return _scale_to_zero(state, restore, steps)
-    if wait_reason := describe_pending_shutdown(state, pods_using_member_volumes(state)):
+    if blocker := shutdown_blocker(state, pods_using_member_volumes(state)):
         node_problem, since = describe_cutover_blocker(state), datetime.fromisoformat(restore.since)
         if node_problem and state.observed.at - since >= CUTOVER_SHUTDOWN_TIMEOUT:
             postponed = replace(staging, since=timestamp(state.observed.at))
@@ -94,7 +94,7 @@ def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
                 postponed,
                 f"Restarting the members with their current data. {node_problem}",
             )
-        return Plan(waiting=f"Stopping all members for the restore. {wait_reason}")
+        return Plan(waiting=f"Stopping all members for the restore. {blocker.message}")
     return record_applied_state(
         _cluster_after_cutover(state, restore), "All members have stopped. Switching to the restored data."
     )

@@ -3,10 +3,7 @@
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED, RestorePhase, RestoreProgress
-from etcd_operator.controllers.cluster.operations.common.shutdown import (
-    describe_pending_shutdown,
-    pods_using_member_volumes,
-)
+from etcd_operator.controllers.cluster.operations.common.shutdown import pods_using_member_volumes, shutdown_blocker
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.operations.restore.request import (
@@ -94,8 +91,8 @@ def cutover_delay_message(state: ClusterState) -> str | None:
     record = applied.restore or applied.restored
     if record is None or state.observed.at - datetime.fromisoformat(record.since) < CUTOVER_GRACE_PERIOD:
         return None
-    details = describe_pending_shutdown(state, pods_using_member_volumes(state))
-    return sentences("The members are stopped for a restore.", details) if details else None
+    blocker = shutdown_blocker(state, pods_using_member_volumes(state))
+    return sentences("The members are stopped for a restore.", blocker.message) if blocker else None
 
 
 def _is_within_grace_period(state: ClusterState) -> bool:

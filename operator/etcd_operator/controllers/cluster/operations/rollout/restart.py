@@ -10,7 +10,7 @@ from dataclasses import replace
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, FillLog, Plan
-from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
+from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, Need, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.changes import (
     move_leader,
     plan_member_removal,
@@ -19,13 +19,18 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.applied.cluster import is_outdated
-from etcd_operator.controllers.cluster.state.applied.downgrade import member_downgrade_blocker, requested_downgrade
+from etcd_operator.controllers.cluster.state.applied.downgrade import (
+    awaited_older_version,
+    is_storage_migrated,
+    requested_downgrade,
+)
 from etcd_operator.controllers.cluster.state.applied.rendering import is_rendering_outdated
 from etcd_operator.controllers.cluster.state.applied.upgrade import UPGRADE_SNAPSHOT_ENTRIES, needs_snapshot_restart
 from etcd_operator.controllers.cluster.state.ca import Phase, sides_to_restart_for
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.restarts import members_to_restart
+from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.problem import sentences
 
 
@@ -59,7 +64,7 @@ def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
     if member is members.leader and members.voter_count > 1 and member.healthy:
         return move_leader(state, member, (member,), preparation_reason)
     lacks_target = applied.target_hash and applied.hash_of(member.name) != applied.target_hash
-    if lacks_target and not member_downgrade_blocker(state.observed, applied, member.name):
+    if lacks_target and not _downgrade_blocker(state, member):
         return update_member_config(applied, member, preparation_reason)
     return Plan.of(Delete.of(member.active_pod, stop_reason, drain_first=True)) if member.active_pod else None
 
@@ -90,7 +95,7 @@ def _restart_action(state: ClusterState) -> Action:
     return Action.RESTART_MEMBER_BEFORE_SCALE_UP if restart_precedes_scale_up(state) else Action.RESTART_MEMBER
 
 
-def restart_blocker(state: ClusterState, member: MemberState, action: Action) -> str | None:
+def restart_blocker(state: ClusterState, member: MemberState, action: Action) -> Blocker | None:
     """Return why the member must not stop for the action now, or `None` if it may.
 
     A member whose etcd cannot start may restart although others are unhealthy: it serves no clients, and a restart may
@@ -98,29 +103,39 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
     terminating claim is replaced instead of restarted.
     """
     if claim := deleted_claim(state, member):
-        return f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates."
-    if blocker := member_downgrade_blocker(state.observed, state.applied, member.name):
+        return Blocker(None, f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates.")
+    if blocker := _downgrade_blocker(state, member):
         pod = member.active_pod
         if pod is None or not is_outdated(state.applied, member.name, pod):
             return blocker  # An outdated pod can still restart with its current version.
     if member.cannot_run:
         return _unproven_spec_blocker(state, member)
     if member.is_in_maintenance:
-        return member.unhealthy_message
+        return Blocker(Need.NO_MAINTENANCE, member.unhealthy_message)
     if state.version_mismatch and state.applied.hash_of(member.name) != state.applied.target_hash:
-        return state.version_mismatch
-    gate_blocker = find_blocker(state, action, exempt=member)
-    return gate_blocker.message if gate_blocker else None
+        return Blocker(None, state.version_mismatch)
+    return find_blocker(state, action, exempt=member)
 
 
-def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> str | None:
+def _downgrade_blocker(state: ClusterState, member: MemberState) -> Blocker | None:
+    version = awaited_older_version(state.applied, member.name)
+    if version is None:
+        return None
+    if blocker := find_blocker(state, Action.DOWNGRADE_MEMBER):
+        return blocker
+    if is_storage_migrated(state.observed, state.applied, member.name, version):
+        return None
+    return Blocker(None, f"etcd has not migrated its storage to {minor(version)}.")
+
+
+def _unproven_spec_blocker(state: ClusterState, member: MemberState) -> Blocker | None:
     applied = state.applied
     if applied.target_hash == applied.template_hash:
         return None
     for other in state.membership.members:
         has_target = applied.hash_of(other.name) == applied.target_hash
         if other is not member and has_target and other.report is None and not _waits_for_quorum(state, other):
-            return other.unhealthy_message
+            return Blocker(Need.HEALTHY, other.unhealthy_message)
     return None
 
 
@@ -217,8 +232,8 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
     member = next_to_restart(state)
     if member is None:
         return message
-    if reason := restart_blocker(state, member, _restart_action(state)):
-        return f"{message} Member {member.name} cannot restart yet. {reason}"
+    if blocker := restart_blocker(state, member, _restart_action(state)):
+        return f"{message} Member {member.name} cannot restart yet. {blocker.message}"
     return f"{message} Member {member.name} is restarting."
 
 

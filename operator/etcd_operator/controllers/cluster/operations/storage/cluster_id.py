@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from etcd_operator.controllers.cluster.operations.common.shutdown import (
     correct_config_map,
     correct_stateful_set,
-    describe_pending_shutdown,
     pods_using_member_volumes,
+    shutdown_blocker,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Plan, Step
 from etcd_operator.controllers.cluster.operations.storage.retention import reserve_directory, retain_previous_directory
@@ -29,8 +29,8 @@ def record_new_cluster_id(state: ClusterState, operation: str) -> Plan | None:
     files = correct_config_map(state, "Recording the new cluster ID in the ConfigMap.")
     if steps := (*files, *correct_stateful_set(state, "Recording the new cluster ID in the StatefulSet.")):
         return Plan(steps=steps)
-    if wait_reason := describe_pending_shutdown(state, pods_using_member_volumes(state)):
-        return Plan(waiting=f"{operation} {wait_reason}")
+    if blocker := shutdown_blocker(state, pods_using_member_volumes(state)):
+        return Plan(waiting=f"{operation} {blocker.message}")
     if steps := _annotate_claims(state, include_unrecorded=True):
         return Plan(steps=steps)
     reported = state.observed.cluster.status.bootstrap

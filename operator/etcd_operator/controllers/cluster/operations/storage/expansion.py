@@ -15,7 +15,14 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Plan,
     Step,
 )
-from etcd_operator.controllers.cluster.operations.gates import Action, OperationName, find_unfinished_operation
+from etcd_operator.controllers.cluster.operations.gates import (
+    Action,
+    Blocker,
+    Need,
+    OperationName,
+    check_need,
+    find_unfinished_operation,
+)
 from etcd_operator.controllers.cluster.operations.membership.changes import (
     delete_removed_member_pod,
     describe_membership_change,
@@ -188,8 +195,8 @@ def describe_expansion(state: ClusterState) -> str | None:
     member = _next_to_replace(state)
     if member is None:
         return message
-    reason = _replacement_blocker(state, member)
-    return sentences(message, f"Waiting to replace {member.name}.", reason)
+    blocker = _replacement_blocker(state, member)
+    return sentences(message, f"Waiting to replace {member.name}.", blocker.message if blocker else None)
 
 
 def describe_expansion_problem(state: ClusterState) -> str | None:
@@ -302,7 +309,7 @@ def _is_safe_to_delete(state: ClusterState, member: str) -> bool:
     if members.list is None or members.has_corruption_alarm or not _holds_only_known_data(state, member):
         return False
     all_are_voters = len(members.list.members) == len(members.members) and not members.learners
-    return all_are_voters and not _replication_problem(state, members.members)
+    return all_are_voters and not _replication_blocker(state, members.members)
 
 
 def _holds_only_known_data(state: ClusterState, member: str, member_id: str = "") -> bool:
@@ -356,7 +363,7 @@ def _has_full_small_volume(state: ClusterState) -> bool:
     return any(member.is_disk_full and member.name in small for member in state.membership.members)
 
 
-def _replacement_blocker(state: ClusterState, member: MemberState) -> str | None:
+def _replacement_blocker(state: ClusterState, member: MemberState) -> Blocker | None:
     """Return why the member cannot be replaced yet, or `None` if it can.
 
     A member with a full volume serves no clients, but the others must still have all of its data. Otherwise its volume
@@ -366,10 +373,10 @@ def _replacement_blocker(state: ClusterState, member: MemberState) -> str | None
     if not member.is_disk_full:
         return restart_blocker(state, member, action)
     others = tuple(candidate for candidate in state.membership.members if candidate is not member)
-    return restart_blocker(state, member, action) or _replication_problem(state, others)
+    return restart_blocker(state, member, action) or _replication_blocker(state, others)
 
 
-def _replication_problem(state: ClusterState, members: tuple[MemberState, ...]) -> str | None:
+def _replication_blocker(state: ClusterState, members: tuple[MemberState, ...]) -> Blocker | None:
     """Return why one of the members may lack data, or `None` if all are caught up and the quorum is confirmed.
 
     Members with a full volume are ignored.
@@ -378,10 +385,10 @@ def _replication_problem(state: ClusterState, members: tuple[MemberState, ...]) 
         if member.is_disk_full:
             continue
         if not member.healthy:
-            return member.unhealthy_message
+            return Blocker(Need.HEALTHY, member.unhealthy_message)
         if not state.membership.is_caught_up(member):
-            return f"Member {member.name} is catching up."
-    return None if state.membership.confirmed else "The quorum is not confirmed."
+            return Blocker(Need.CAUGHT_UP, f"Member {member.name} is catching up.")
+    return check_need(state, Need.QUORUM)
 
 
 def _next_to_replace(state: ClusterState) -> MemberState | None:

@@ -77,24 +77,19 @@ def can_target_older_version(observed: Observation, applied: AppliedCluster, ver
     etcd has raised the cluster version again. That happens if the only downgraded member is replaced.
     """
     if not has_downgraded_member(applied):
-        return all(_is_prepared(observed, applied, member, version) for member in applied.members)
+        return all(is_storage_migrated(observed, applied, member, version) for member in applied.members)
     leaders = (report for report in _reports(observed, applied) if report.is_leader)
     return not any(minor(leader.storage_version or "") == minor(applied.spec.version) for leader in leaders)
 
 
-def member_downgrade_blocker(observed: Observation, applied: AppliedCluster, member: str) -> str | None:
-    """Return why the member cannot be assigned the target hash yet, or `None` if it can."""
+def awaited_older_version(applied: AppliedCluster, member: str) -> str | None:
+    """Return the target's version if it is an older minor version that the member is not assigned yet."""
     version = applied.with_spec_of(applied.target_hash).spec.version
-    if not is_downgrade(applied.spec.version, version) or not is_downgrade(_assigned_version(applied, member), version):
-        return None
-    if applied.is_restoring:  # The backup may be too new for the older version.
-        return "The downgrade continues after the restore."
-    if not _is_prepared(observed, applied, member, version):
-        return f"etcd has not migrated its storage to {minor(version)}."
-    return None
+    is_older = is_downgrade(applied.spec.version, version) and is_downgrade(_assigned_version(applied, member), version)
+    return version if is_older else None
 
 
-def _is_prepared(observed: Observation, applied: AppliedCluster, member: str, version: str) -> bool:
+def is_storage_migrated(observed: Observation, applied: AppliedCluster, member: str, version: str) -> bool:
     """Whether the member's storage is migrated, and etcd will not migrate it back."""
     answer = observed.answers.get(member)
     report = answer.status if answer else None

@@ -13,7 +13,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Plan,
     RemoveMember,
 )
-from etcd_operator.controllers.cluster.operations.gates import Action
+from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, Need
 from etcd_operator.controllers.cluster.operations.healing.corruption import disarm_stale_alarms
 from etcd_operator.controllers.cluster.operations.rollout.restart import restart_blocker
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -110,7 +110,8 @@ def test_corruption_alarm_blocks_restarts() -> None:
     """The kubelet still reports members as ready for a few seconds after the alarm."""
     observed = with_alarms({}, "alarm:CORRUPT")
     state = make_state(observed)
-    assert "CORRUPT alarm" in (restart_blocker(state, state.membership.members[1], Action.RESTART_MEMBER) or "")
+    blocker = restart_blocker(state, state.membership.members[1], Action.RESTART_MEMBER)
+    assert blocker == Blocker(Need.NO_CORRUPTION, "The CORRUPT alarm is active.")
 
 
 def test_anonymous_alarm_is_disarmed_when_hashes_match() -> None:
