@@ -79,6 +79,15 @@ def test_rsa_key_with_a_changed_modulus_is_rejected() -> None:
         load_key(b"-----BEGIN PRIVATE KEY-----\n" + damaged + b"-----END PRIVATE KEY-----\n")
 
 
+@pytest.mark.parametrize("name", ["d", "dmp1", "dmq1", "iqmp"])
+def test_rsa_key_with_inconsistent_numbers_is_rejected(name: str) -> None:
+    numbers = rsa.generate_private_key(65537, 1024).private_numbers()
+    fields = {field: getattr(numbers, field) for field in ("p", "q", "d", "dmp1", "dmq1", "iqmp", "public_numbers")}
+    key = rsa.RSAPrivateNumbers(**fields | {name: fields[name] + 2}).private_key(unsafe_skip_rsa_key_validation=True)
+    with pytest.raises(PKIError, match="damaged"):
+        load_key(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+
+
 @pytest.mark.parametrize("key_format", FORMATS)
 def test_common_key_formats_are_loaded(key_format: PrivateFormat) -> None:
     for key in (rsa.generate_private_key(65537, 1024), ec.generate_private_key(ec.SECP521R1())):

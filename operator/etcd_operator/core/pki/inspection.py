@@ -272,6 +272,10 @@ def _is_valid_rsa_key(key: rsa.RSAPrivateKey) -> bool:
         if numbers.public_numbers.e > _MAX_RSA_EXPONENT:
             return False
         checked = numbers.private_key(unsafe_skip_rsa_key_validation=True)
+        p, q, d = numbers.p, numbers.q, numbers.d
+        derived = (rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q))
+        if (numbers.dmp1, numbers.dmq1, numbers.iqmp) != derived:
+            return False
         signature = checked.sign(b"", padding.PKCS1v15(), hashes.SHA256())
         checked.public_key().verify(signature, b"", padding.PKCS1v15(), hashes.SHA256())
     except (InvalidSignature, ValueError):
