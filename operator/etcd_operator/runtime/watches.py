@@ -14,6 +14,7 @@ import random
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from http import HTTPStatus
 from time import monotonic
 from typing import Any, cast
 
@@ -368,6 +369,7 @@ class _Activity:
     def __init__(self) -> None:
         self._has_new_attempt = False
         self._pending_requests = 0
+        self._throttled_until = 0.0
         self._responses: list[aiohttp.ClientResponse] = []
 
     def record_attempt(self) -> None:
@@ -382,6 +384,9 @@ class _Activity:
             self._pending_requests -= 1
             self.record_attempt()
         self._responses.append(response)
+        if response.status == HTTPStatus.TOO_MANY_REQUESTS and response.headers.get("Retry-After", "").isdecimal():
+            # Kopf obeys the header. A restart meanwhile would list everything again from an overloaded server.
+            self._throttled_until = max(self._throttled_until, monotonic() + int(response.headers["Retry-After"]))
         return response
 
     def check(self) -> bool:
@@ -389,7 +394,7 @@ class _Activity:
         self._responses = [response for response in self._responses if not response.closed]
         is_active = self._has_new_attempt or self._pending_requests > 0 or bool(self._responses)
         self._has_new_attempt = False
-        return is_active
+        return is_active or monotonic() < self._throttled_until
 
 
 class _Response(aiohttp.ClientResponse):

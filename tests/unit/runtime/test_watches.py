@@ -144,3 +144,14 @@ async def test_silent_watch_counts_as_activity_until_it_is_closed() -> None:
             assert [activity.check(), activity.check()] == [True, True]
         assert not activity.check()
         finished.set()
+
+
+async def test_throttled_watches_count_as_active() -> None:
+    async def throttle(_: web.BaseRequest) -> web.Response:
+        return web.Response(status=429, headers={"Retry-After": "30"})
+
+    activity = watches._Activity()
+    middlewares = [activity.track]
+    async with test_utils.RawTestServer(throttle) as server, aiohttp.ClientSession(middlewares=middlewares) as http:
+        (await http.get(server.make_url("/"))).close()
+    assert [activity.check(), activity.check()] == [True, True]
