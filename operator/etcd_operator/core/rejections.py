@@ -50,6 +50,7 @@ class _Failure:
     retry_at: float
     #: Zero while the failure may be transient.
     backoff_seconds: float
+    is_handled: bool = False
 
 
 class FailedWrites:
@@ -79,14 +80,25 @@ class FailedWrites:
         )
         return delay
 
+    def record_handled(self, write: Write, problem: Problem, *, retry_after: float, now: float) -> None:
+        """Record a rejection whose consequences a rule decides, such as that a volume cannot be expanded."""
+        self._failures[write] = _Failure(
+            problem=problem,
+            first_attempt_at=now,
+            retry_at=now + retry_after,
+            backoff_seconds=retry_after,
+            is_handled=True,
+        )
+
     def forget(self, write: Write) -> None:
         """Forget a write that succeeded or is no longer needed."""
         self._failures.pop(write, None)
 
-    def rejections(self, now: float) -> Rejections:
-        """Return the failures that count as rejections, oldest first."""
+    def rejections(self, now: float, *, handled: bool = False) -> Rejections:
+        """Return the rejections, oldest first. `handled` selects those of `record_handled`."""
         return {
             write: Rejection(problem=failure.problem, retry_due=now >= failure.retry_at)
             for write, failure in self._failures.items()
-            if failure.backoff_seconds
+            if failure.backoff_seconds and failure.is_handled == handled
+            if not handled or now - failure.retry_at < ABANDONED_SECONDS
         }

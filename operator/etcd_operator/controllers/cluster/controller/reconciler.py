@@ -8,7 +8,6 @@ read.
 import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
 from functools import partial
 
 import structlog
@@ -52,7 +51,7 @@ from etcd_operator.controllers.cluster.operations.deletion.rules import sync_fin
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.state.observation import Observation, Refusals
+from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.available import has_had_clients
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
@@ -70,8 +69,6 @@ log = structlog.get_logger(__name__)
 FINALIZE_POLL_SECONDS = 1.0
 #: If the members' responses are older than this, as after throttled reads, a plan with steps is made again.
 MAX_RESPONSE_AGE_SECONDS = 2.0
-#: A refusal is dropped when its retry is overdue by this long, because no rule needs the write any more.
-REFUSAL_RETENTION = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -109,7 +106,6 @@ class ClusterMemory(Memory):
     generation: int = 0
     etcd_requests: RecentRequests = field(default_factory=RecentRequests)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
-    refusals: Refusals = field(default_factory=dict)
     template_check: TemplateCheck = field(default_factory=TemplateCheck)
     missing_pods: MissingPods = field(default_factory=MissingPods)
 
@@ -281,7 +277,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         completed = []
         for step, failure in zip(plan.steps, results, strict=True):
             current.memory.etcd_requests.record(step, failure.error if failure else None)
-            if failure is None and not executor.was_refused(step):
+            if failure is None and not executor.has_handled_rejection(step):
                 completed.append(step)
         self._report_steps(current, replace(plan, steps=tuple(completed)))
         return [failure for failure in results if failure]
@@ -323,11 +319,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._emit_events(current.inventory.raw, events_for_steps(completed, published=has_had_clients(current.state)))
 
     def _plan(self, memory: ClusterMemory, state: ClusterState) -> Plan:
-        """Plan around the rejected writes. A change of the spec may fix them, so it ends their backoff."""
-        generation = state.observed.cluster.metadata.generation
-        if memory.generation != generation:
-            memory.generation = generation
-            memory.failed_writes = FailedWrites()
+        """Plan around the rejected writes, and forget those that are no longer needed."""
         decision = decide(state, memory.failed_writes.rejections(self._clock.monotonic()))
         # While requests to etcd are paused, the rules do not propose them even if they are still needed.
         if not state.observed.etcd_request_pause:
@@ -344,7 +336,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             endpoints=self._observer.endpoints(inventory),
             cluster_id=state.applied.cluster_id,
             objects=inventory.objects,
-            refusals=memory.refusals,
             accepted_mutations=memory.accepted_mutations,
             proxies=Proxies.of(state),
         )
@@ -352,19 +343,21 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _evaluate(
         self, memory: ClusterMemory, inventory: Inventory, recent: Responses | None, *, refresh: bool
     ) -> Evaluation:
+        if memory.generation != inventory.cluster.metadata.generation:
+            # A change of the spec may fix the rejected writes, so it ends their backoff.
+            memory.generation = inventory.cluster.metadata.generation
+            memory.failed_writes = FailedWrites()
         await self._fleet.load(inventory.cluster)
         started_at = self._clock.monotonic()
         observed, cross_namespace = await asyncio.gather(
             self._observer.observe(inventory, recent, refresh=refresh),
             self._clients.observe(inventory.cluster, inventory.objects.secrets, refresh=refresh),
         )
-        expired_at = observed.at - REFUSAL_RETENTION
-        memory.refusals = {key: refusal for key, refusal in memory.refusals.items() if refusal.retry_at > expired_at}
         observed = replace(
             observed,
             client_secrets=cross_namespace,
             accepted_mutations=memory.accepted_mutations,
-            refusals=dict(memory.refusals),
+            handled_rejections=memory.failed_writes.rejections(self._clock.monotonic(), handled=True),
         )
         observed = memory.etcd_requests.add_to(observed, started_at)
         self._set_dependencies(memory, *_dependencies(inventory, observed))

@@ -34,12 +34,7 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error
-from etcd_operator.controllers.cluster.state.observation import (
-    Objects,
-    Refusal,
-    Refusals,
-    write_version,
-)
+from etcd_operator.controllers.cluster.state.observation import Objects, copy_write, expansion_write, write_version
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.pod import with_pull_secrets
@@ -51,6 +46,7 @@ from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.pki.issuing import generate_ca, generate_key, issue, signing_request
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.rejections import Write
 from etcd_operator.runtime.executor import Executor, Failure
 
 log = structlog.get_logger(__name__)
@@ -61,9 +57,9 @@ TRANSIENT_SECONDS = 5.0
 #: The same limit for errors from etcd, which routinely refuses membership changes for 5 s after any voter connects.
 ETCD_TRANSIENT_SECONDS = 30.0
 #: How long to wait before a rejected expansion is requested again. Quotas and StorageClasses can change.
-EXPANSION_RETRY_DELAY = timedelta(minutes=5)
+EXPANSION_RETRY_SECONDS = 300.0
 #: Retry delays after a write to another namespace fails with a transient or a persistent error.
-TRANSIENT_RETRY_DELAY, REJECTED_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=1)
+TRANSIENT_RETRY_SECONDS, REJECTED_RETRY_SECONDS = 5.0, 60.0
 
 #: The objects that admission changed when they were applied. Maps (kind, name) to (hash of the desired manifest,
 #: version of the resulting object). The planner uses it to avoid applying such an object again and again.
@@ -84,7 +80,7 @@ class RequestNotSentError(EtcdError):
 
 @dataclass(frozen=True, kw_only=True)
 class ClusterExecutor(Executor):
-    """Executes the steps of one EtcdCluster. It updates `refusals` and `accepted_mutations` in place."""
+    """Executes the steps of one EtcdCluster. It updates `accepted_mutations` in place."""
 
     write_errors = (KubeError, EtcdError, NameConflictError, PKIError)
 
@@ -92,7 +88,6 @@ class ClusterExecutor(Executor):
     cluster_id: str
     #: The objects that the steps were planned from.
     objects: Objects = field(default_factory=Objects)
-    refusals: Refusals = field(default_factory=dict)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
     proxies: Proxies = field(default_factory=Proxies)
 
@@ -106,9 +101,14 @@ class ClusterExecutor(Executor):
             results.append(result)
         return results
 
-    def was_refused(self, step: steps.Step) -> bool:
+    def record_handled(self, write: Write, message: str, retry_after: float) -> None:
+        problem = Problem(reason=Reason.API_REQUEST_FAILED, message=message)
+        self.failed_writes.record_handled(write, problem, retry_after=retry_after, now=self.context.clock.monotonic())
+
+    def has_handled_rejection(self, step: steps.Step) -> bool:
         """Whether a write to another namespace failed without failing its step."""
-        return isinstance(step, steps.CopySecret | steps.DeleteCopy) and ("Secret", *step.target) in self.refusals
+        handled = self.failed_writes.rejections(self.context.clock.monotonic(), handled=True)
+        return isinstance(step, steps.CopySecret | steps.DeleteCopy) and copy_write(step.target) in handled
 
     def grace_seconds(self, error: Exception) -> float | None:
         match error:
@@ -346,13 +346,12 @@ async def _expand_volume(executor: ClusterExecutor, step: steps.ExpandVolume) ->
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
         log.info("claim.expansion_rejected", claim=step.claim, size=step.size, error=error.message)
-        retry_at = executor.context.clock.now() + EXPANSION_RETRY_DELAY
-        executor.refusals[PVCS.kind, step.uid, step.size] = Refusal(message=error.message, retry_at=retry_at)
+        executor.record_handled(expansion_write(step.uid), error.message, EXPANSION_RETRY_SECONDS)
 
 
 async def _write_copy(executor: ClusterExecutor, step: steps.CopySecret | steps.DeleteCopy) -> None:
     """Write or delete a Secret in another namespace. A failure is recorded, so that it blocks no other work."""
-    kube, subject = executor.kube, ("Secret", *step.target)
+    kube = executor.kube
     try:
         match step:
             case steps.CopySecret() if step.uid:
@@ -366,8 +365,8 @@ async def _write_copy(executor: ClusterExecutor, step: steps.CopySecret | steps.
         raise
     except KubeError as error:
         log.info("client_secret.write_failed", secret="/".join(step.target), error=str(error))
-        retry_delay = TRANSIENT_RETRY_DELAY if error.retryable else REJECTED_RETRY_DELAY
+        retry_after = TRANSIENT_RETRY_SECONDS if error.retryable else REJECTED_RETRY_SECONDS
         message = "the API server did not respond" if error.retryable else error.message
-        executor.refusals[subject] = Refusal(message=message, retry_at=executor.context.clock.now() + retry_delay)
+        executor.record_handled(copy_write(step.target), message, retry_after)
     else:
-        executor.refusals.pop(subject, None)
+        executor.failed_writes.forget(copy_write(step.target))

@@ -10,7 +10,7 @@ from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.state.applied.access import is_operator_user
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation
+from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation, copy_write
 from etcd_operator.core.kube.names import (
     ACCEPTS_CLIENTS,
     ACCEPTS_SEPARATOR,
@@ -154,12 +154,12 @@ def _problems(state: ClusterState) -> Iterator[str]:
     allowed = allowed_copies(state)
     for key in (*allowed, *obsolete_copies(state)):
         namespace, name = key
-        live, refusal = secrets.copies.get(key), state.observed.refusals.get(("Secret", *key))
+        live, rejection = secrets.copies.get(key), observed.handled_rejections.get(copy_write(key))
         if live is not None and not is_own_copy(state.observed, live):
             yield (
                 f"Secret {name} in namespace {namespace} exists and does not belong to this EtcdCluster. Delete it if "
                 "nothing uses it, or give the client another name."
             )
-        elif refusal:
+        elif rejection:
             action = "written to" if key in allowed else "removed from"
-            yield f"Secret {name} cannot be {action} namespace {namespace}: {refusal.message}"
+            yield f"Secret {name} cannot be {action} namespace {namespace}: {rejection.problem.message}"

@@ -21,6 +21,7 @@ from etcd_operator.core.kube.names import DIGEST, Manifest, Names
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Workload
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.rejections import Rejections, Write
 
 ObjectsByName = Mapping[str, KubeObject]
 
@@ -103,17 +104,14 @@ class Placement:
         return self.volume_node_state in UNAVAILABLE_NODE_STATES or self.pod_node_state in UNAVAILABLE_NODE_STATES
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Refusal:
-    """The API server's refusal of a write whose rule decides what follows. It blocks no other rule."""
-
-    message: str
-    retry_at: datetime
+def expansion_write(claim_uid: str) -> Write:
+    """Return the key of a claim's expansion in `Observation.handled_rejections`."""
+    return Write(rule="", action="expand", uid=claim_uid)
 
 
-#: Refusals by the subject of the write: ("PersistentVolumeClaim", UID, size) for an expansion, and ("Secret",
-#: namespace, name) for the copy of a client Secret.
-Refusals = dict[tuple[str, str, str], Refusal]
+def copy_write(target: tuple[str, str]) -> Write:
+    """Return the key of a write to a client Secret's copy in `Observation.handled_rejections`."""
+    return Write(rule="", action=f"write {'/'.join(target)}")
 
 
 #: The addresses of more nodes would make the certificate too large for a practical TLS handshake.
@@ -278,7 +276,8 @@ class Observation:
     last_result: RequestResult | None = None
     #: Whether a pod is known to be saving or verifying a backup of this cluster.
     is_backup_running: bool = False
-    refusals: Refusals = field(default_factory=dict)
+    #: The rejected writes whose rule decides what follows. They block no other rule.
+    handled_rejections: Rejections = field(default_factory=dict)
     #: The API server's dry-run rejections of the pod template, by template hash. See `observe.template_check`.
     template_rejections: Mapping[str, str] = field(default_factory=dict)
     #: Since when any member that should run has had no pod.

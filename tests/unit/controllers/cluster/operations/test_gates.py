@@ -20,7 +20,7 @@ from support.builders import (
     with_pod,
     with_spec,
 )
-from unit.controllers.cluster.operations.test_rollout import simulate_restart, sync_objects, with_changed_option
+from unit.controllers.cluster.operations.test_rollout import led_by, simulate_restart, sync_objects, with_changed_option
 
 
 def cause(observed: Observation, action: Action) -> OperationName | Need | None:
@@ -117,8 +117,8 @@ def test_staging_blocks_only_what_cannot_help_it(action: Action, expected: Opera
 def test_unready_pod_at_the_end_of_a_rollout_does_not_prolong_a_nospace_alarm() -> None:
     observed = with_changed_option()
     assert cause(observed, Action.RESOLVE_NOSPACE) is Need.NO_OUTDATED_MEMBER
-    for name in ("a-1", "a-2", "a-0"):
-        observed = simulate_restart(sync_objects(observed), name)
+    observed = sync_objects(simulate_restart(sync_objects(simulate_restart(observed, "a-1")), "a-2"))
+    observed = simulate_restart(led_by(observed, "a-1"), "a-0")
     observed = edited(observed, "pods", "a-0", lambda pod: pod["status"].update(conditions=[]))
     assert cause(observed, Action.DEFRAGMENT) is OperationName.RESTART
     assert cause(observed, Action.RESOLVE_NOSPACE) is None

@@ -27,7 +27,7 @@ from etcd_operator.controllers.cluster.state.clients import (
     refused_clients,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import NamespacedName
+from etcd_operator.controllers.cluster.state.observation import NamespacedName, copy_write
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER
@@ -105,8 +105,8 @@ def _must_skip_copy(state: ClusterState, target: NamespacedName) -> bool:
     observed, live = state.observed, state.observed.client_secrets.copies.get(target)
     if live is not None and (not is_own_copy(observed, live) or live.is_terminating):
         return True
-    refusal = observed.refusals.get(("Secret", *target))
-    return refusal is not None and observed.at < refusal.retry_at
+    rejection = observed.handled_rejections.get(copy_write(target))
+    return rejection is not None and not rejection.retry_due
 
 
 def remove_copies_finalizer(state: ClusterState) -> Plan | None:

@@ -41,12 +41,12 @@ from etcd_operator.controllers.cluster.state.applied.volume_sizes import (
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
-from etcd_operator.controllers.cluster.state.observation import Refusal
+from etcd_operator.controllers.cluster.state.observation import expansion_write
 from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster, volume_records
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import FULL_AT_CAPACITY, SETTINGS_DIGEST
 from etcd_operator.core.kube.views import Claim, Pod
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import Problem, sentences
 
 #: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
 #: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
@@ -321,10 +321,10 @@ def _holds_only_known_data(state: ClusterState, member: str, member_id: str = ""
     return record.member_id not in listed - {member_id}
 
 
-def _recent_rejection(state: ClusterState, claim: Claim) -> Refusal | None:
+def _recent_rejection(state: ClusterState, claim: Claim) -> Problem | None:
     """Return the API server's recent rejection of the desired size for this claim, if any."""
-    refusal = state.observed.refusals.get(("PersistentVolumeClaim", claim.uid, _desired_size(state)))
-    return refusal if refusal and state.observed.at <= refusal.retry_at else None
+    rejection = state.observed.handled_rejections.get(expansion_write(claim.uid))
+    return rejection.problem if rejection and not rejection.retry_due else None
 
 
 def _members_on_unexpandable_volumes(state: ClusterState) -> list[MemberState]:
@@ -332,7 +332,7 @@ def _members_on_unexpandable_volumes(state: ClusterState) -> list[MemberState]:
     return [member for member in state.membership.members if member.name in names]
 
 
-def _is_permanent(rejection: Refusal) -> bool:
+def _is_permanent(rejection: Problem) -> bool:
     """Whether the rejection means that the volume does not support expansion."""
     return EXPANSION_UNSUPPORTED_MESSAGE in rejection.message
 

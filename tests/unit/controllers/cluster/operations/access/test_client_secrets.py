@@ -3,7 +3,6 @@
 import asyncio
 import copy
 from dataclasses import replace
-from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -27,17 +26,16 @@ from etcd_operator.controllers.cluster.state.observation import (
     NamespacedName,
     Observation,
     ObservedClientSecrets,
-    Refusal,
-    Refusals,
+    copy_write,
 )
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.pki.inspection import inspect
-from etcd_operator.core.rejections import FailedWrites
+from etcd_operator.core.problem import Problem
+from etcd_operator.core.rejections import FailedWrites, Rejection
 from support.builders import (
     NAMES,
-    NOW,
     UID,
     edited,
     leaf_secret,
@@ -326,11 +324,12 @@ def test_finalizer_is_kept_while_copies_cannot_be_listed() -> None:
 
 
 def test_rejected_copy_is_reported_and_retried() -> None:
-    refusal = Refusal(message="exceeded quota", retry_at=NOW + timedelta(seconds=1))
-    observed = replace(with_clients(SHOP, has_finalizer=True), refusals={("Secret", *COPY_KEY): refusal})
+    rejection = Rejection(problem=Problem(reason="", message="exceeded quota"), retry_due=False)
+    observed = replace(with_clients(SHOP, has_finalizer=True), handled_rejections={copy_write(COPY_KEY): rejection})
     assert plan_for(observed).rule == "steady_state"
     assert "Secret ns.a-client-web cannot be written to namespace shop: exceeded quota" in progressing_text(observed)
-    assert isinstance(only_step(replace(observed, at=NOW + timedelta(seconds=1))), CopySecret)
+    due = {copy_write(COPY_KEY): replace(rejection, retry_due=True)}
+    assert isinstance(only_step(replace(observed, handled_rejections=due)), CopySecret)
 
 
 def test_clients_without_tls_are_reported() -> None:
@@ -384,14 +383,13 @@ class Recorder:
         return manifest
 
 
-def run_step(kube: Recorder, step: Step, refusals: Refusals | None = None) -> None:
+def run_step(kube: Recorder, step: Step, failed_writes: FailedWrites | None = None) -> None:
     executor = ClusterExecutor(
         context=make_context(kube),
         raw={"metadata": {"name": "a", "namespace": "ns"}},
-        failed_writes=FailedWrites(),
+        failed_writes=failed_writes or FailedWrites(),
         endpoints={},
         cluster_id="",
-        refusals={} if refusals is None else refusals,
     )
     asyncio.run(executor.send(step))
 
@@ -437,12 +435,12 @@ def test_finalizer_patch_has_preconditions() -> None:
     ],
 )
 def test_rejected_copy_does_not_fail_reconcile(error: KubeError, message: str) -> None:
-    refusals: Refusals = {}
+    failed_writes = FailedWrites()
     step = only_step(with_clients(SHOP, has_finalizer=True))
-    run_step(Recorder(error), step, refusals=refusals)
-    assert refusals["Secret", *COPY_KEY].message == message
-    run_step(Recorder(), step, refusals=refusals)
-    assert refusals == {}
+    run_step(Recorder(error), step, failed_writes=failed_writes)
+    assert failed_writes.rejections(0.0, handled=True)[copy_write(COPY_KEY)].problem.message == message
+    run_step(Recorder(), step, failed_writes=failed_writes)
+    assert not failed_writes.rejections(0.0, handled=True)
 
 
 def test_concurrently_created_secret_raises_conflict() -> None:

@@ -1,13 +1,11 @@
 """Tests for volume expansion, in place and by member replacement."""
 
 from dataclasses import replace
-from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.base import Condition
-from etcd_operator.controllers.cluster.execute.executor import EXPANSION_RETRY_DELAY
 from etcd_operator.controllers.cluster.operations.common.steps import (
     AddMember,
     Annotate,
@@ -20,15 +18,16 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
 from etcd_operator.controllers.cluster.operations.healing.grace_period import choose_remediation
 from etcd_operator.controllers.cluster.operations.storage.expansion import describe_expansion_problem
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.observation import Observation, Refusal
+from etcd_operator.controllers.cluster.state.observation import Observation, expansion_write
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.model import Member, MemberList
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import Problem
+from etcd_operator.core.rejections import Rejection
 from support.builders import (
     EARLIER,
-    NOW,
     down,
     edited,
     leaderless,
@@ -71,11 +70,11 @@ def larger(members: int = 3, **spec: Any) -> Observation:
 def with_rejected_resize(observed: Observation, message: str = RESIZE_UNSUPPORTED, *members: str) -> Observation:
     """Record that the API server rejected the expansion of these members' claims (default: all)."""
     answers = {
-        (claim.kind, claim.uid, LARGER): Refusal(message=message, retry_at=NOW + EXPANSION_RETRY_DELAY)
+        expansion_write(claim.uid): Rejection(problem=Problem(reason="", message=message), retry_due=False)
         for name, claim in observed.objects.claims.items()
         if not members or name.removeprefix("data-") in members
     }
-    return replace(observed, refusals={**observed.refusals, **answers})
+    return replace(observed, handled_rejections={**observed.handled_rejections, **answers})
 
 
 def with_resized_claims(observed: Observation, *members: str, given: bool = True) -> Observation:
@@ -214,12 +213,11 @@ def test_quota_rejection_is_reported_without_replacement() -> None:
     )
 
 
-def test_rejected_resize_is_retried_after_delay_or_size_change() -> None:
+def test_rejected_resize_is_retried_when_due() -> None:
     observed = with_rejected_resize(larger(), QUOTA)
-    later = replace(observed, at=NOW + timedelta(minutes=6))
+    due = {write: replace(rejection, retry_due=True) for write, rejection in observed.handled_rejections.items()}
+    later = replace(observed, handled_rejections=due)
     assert len([step for step in plan_for(later).steps if isinstance(step, ExpandVolume)]) == 3
-    other = with_spec(observed, storage={"size": "10Gi"})
-    assert len([step for step in plan_for(other).steps if isinstance(step, ExpandVolume)]) == 3
 
 
 # --- by replacement ---------------------------------------------------------------------------------------------------
@@ -263,7 +261,7 @@ def test_member_is_readded_while_old_claim_terminates() -> None:
 
 
 def test_resize_is_retried_after_operator_restart() -> None:
-    observed = replace(without_member(unexpandable(), "a-1"), refusals={})
+    observed = replace(without_member(unexpandable(), "a-1"), handled_rejections={})
     step = only_step(observed)
     assert isinstance(step, ExpandVolume)
     assert step.claim == "data-a-1"
