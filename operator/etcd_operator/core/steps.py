@@ -145,6 +145,7 @@ def update_metadata(
     *,
     annotations: Mapping[str, str] | None = None,
     finalizers: Mapping[str, bool] | None = None,
+    reason: str = "",
     event: Event | None = None,
 ) -> tuple[Step, ...]:
     """Return a patch that fails if the resource has changed, or no step if the metadata is already as wanted.
@@ -169,6 +170,7 @@ def update_metadata(
         uid=metadata.uid,
         resource_version=metadata.resource_version,
         body={"metadata": changes},
+        reason=reason,
         event=event,
     )
     return (patch,)

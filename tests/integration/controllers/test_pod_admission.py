@@ -10,7 +10,7 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, resource_of
-from etcd_operator.controllers.cluster.execute.admission import check_deletion, check_replacement
+from etcd_operator.controllers.cluster.execute.admission import check_replacement, run_check
 from etcd_operator.controllers.cluster.operations.common.steps import CheckDeletion, CheckReplacement
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
 from etcd_operator.core.kube.names import Manifest
@@ -82,7 +82,7 @@ async def test_checks_change_nothing(tenant: Tenant, old: Manifest) -> None:
     kube = tenant.kube
     await tenant.check(old, tenant.pod("2Gi"))
     for live in (old, await kube.create(claim(tenant.namespace, "1Gi"))):
-        await check_deletion(kube, CheckDeletion(old=live))
+        await run_check(kube, CheckDeletion(old=live))
         assert await kube.get(resource_of(live), tenant.namespace, live["metadata"]["name"]) == live
     await kube.delete(resource_of(old), tenant.namespace, "a-0", grace=0)
     await tenant.check(old, tenant.pod())

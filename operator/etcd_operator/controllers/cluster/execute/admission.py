@@ -5,25 +5,19 @@ from etcd_operator.clients.kube.errors import Conflict, Forbidden
 from etcd_operator.clients.kube.resources import PVCS, RESOURCEQUOTAS, resource_of
 from etcd_operator.controllers.cluster.execute.resource_quota import Usage, exceeded_quota, requested_above_quota
 from etcd_operator.controllers.cluster.operations.common.steps import Check, CheckApply, CheckDeletion, CheckReplacement
+from etcd_operator.core.kube.views import KubeObject
 
 
 async def run_check(kube: Kube, check: Check) -> None:
     """Raise KubeError unless the check passes."""
     match check:
         case CheckDeletion():
-            await check_deletion(kube, check)
+            old = KubeObject(check.old)
+            await kube.delete(resource_of(check.old), old.namespace, old.name, uid=old.uid, dry_run=True)
         case CheckReplacement():
             await check_replacement(kube, check)
         case CheckApply():
             await kube.apply(check.manifest, dry_run=True)
-
-
-async def check_deletion(kube: Kube, check: CheckDeletion) -> None:
-    """Raise KubeError unless the operator may delete the object."""
-    metadata = check.old["metadata"]
-    await kube.delete(
-        resource_of(check.old), metadata["namespace"], metadata["name"], uid=metadata["uid"], dry_run=True
-    )
 
 
 async def check_replacement(kube: Kube, check: CheckReplacement) -> None:

@@ -7,14 +7,7 @@ EtcdCluster gets a finalizer before the first copy is created, and keeps the fin
 from collections.abc import Iterable
 
 from etcd_operator.api.cluster.access import ClientAccess
-from etcd_operator.controllers.cluster.operations.common.steps import (
-    CopySecret,
-    Delete,
-    DeleteCopy,
-    Plan,
-    SetFinalizers,
-    Step,
-)
+from etcd_operator.controllers.cluster.operations.common.steps import CopySecret, Delete, DeleteCopy, Plan, Step
 from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_certificate_steps
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, endpoint_data, named_client_leaf
 from etcd_operator.controllers.cluster.state.access_control import clients_with_certificates
@@ -32,6 +25,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER
 from etcd_operator.core.kube.secrets import with_secret_type
+from etcd_operator.core.steps import update_metadata
 
 COPIED_SECRET_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoints")
 
@@ -73,8 +67,8 @@ def add_copies_finalizer(state: ClusterState) -> Plan | None:
         return None
     if cluster.metadata.deletion_timestamp:  # The API server accepts no new finalizers.
         return None
-    finalizers = (*cluster.metadata.finalizers, CLIENT_COPIES_FINALIZER)
-    return Plan.of(SetFinalizers.of(cluster, finalizers, "Secrets will be copied to other namespaces."))
+    reason = "Secrets will be copied to other namespaces."
+    return Plan.of(*update_metadata(cluster, finalizers={CLIENT_COPIES_FINALIZER: True}, reason=reason))
 
 
 def sync_secret_copies(state: ClusterState) -> Plan | None:
@@ -120,7 +114,5 @@ def remove_copies_finalizer(state: ClusterState) -> Plan | None:
         or allowed_copies(state)
     ):
         return None
-    finalizers = tuple(
-        finalizer for finalizer in observed.cluster.metadata.finalizers if finalizer != CLIENT_COPIES_FINALIZER
-    )
-    return Plan.of(SetFinalizers.of(observed.cluster, finalizers, "No Secret copies remain in other namespaces."))
+    reason = "No Secret copies remain in other namespaces."
+    return Plan.of(*update_metadata(observed.cluster, finalizers={CLIENT_COPIES_FINALIZER: False}, reason=reason))

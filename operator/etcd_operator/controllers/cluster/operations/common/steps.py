@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from etcd_operator.api.base import ApiModel
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
@@ -21,7 +20,7 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.issuing import KeyPair
 from etcd_operator.core.problem import Problem
-from etcd_operator.core.steps import Propagation, describe_object
+from etcd_operator.core.steps import MergePatch, Propagation, describe_object
 
 Step = base.Step
 
@@ -156,19 +155,10 @@ class Annotate(base.Patch):
         return {"metadata": {"annotations": dict(self.annotations), "labels": dict(self.labels)}}
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SetOwners(base.Patch):
-    """Replace an object's owner references, unless the object has changed."""
-
-    owners: tuple[Manifest, ...]
-
-    @classmethod
-    def of(cls, live: KubeObject, owners: tuple[Manifest, ...], reason: str) -> Self:
-        version = live.metadata["resourceVersion"]
-        return cls(kind=live.kind, name=live.name, uid=live.uid, owners=owners, resource_version=version, reason=reason)
-
-    def changes(self) -> Manifest:
-        return {"metadata": {"ownerReferences": list(self.owners)}}
+def set_owners(live: KubeObject, owners: tuple[Manifest, ...], reason: str) -> MergePatch:
+    """Return the step that replaces an object's owner references, unless the object has changed."""
+    version, body = live.metadata["resourceVersion"], {"metadata": {"ownerReferences": list(owners)}}
+    return MergePatch(kind=live.kind, name=live.name, uid=live.uid, resource_version=version, body=body, reason=reason)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -383,31 +373,6 @@ class DeleteCopy(Step):
 
     def action(self) -> str:
         return f"delete Secret {'/'.join(self.target)}"
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SetFinalizers(base.Patch):
-    """Replace the EtcdCluster's finalizers, unless it has changed."""
-
-    finalizers: tuple[str, ...]
-
-    @classmethod
-    def of(cls, cluster: EtcdCluster, finalizers: tuple[str, ...], reason: str) -> Self:
-        metadata = cluster.metadata
-        return cls(
-            kind=cluster.kind,
-            name=metadata.name,
-            uid=metadata.uid,
-            resource_version=metadata.resource_version,
-            finalizers=finalizers,
-            reason=reason,
-        )
-
-    def action(self) -> str:
-        return "update the EtcdCluster"
-
-    def changes(self) -> Manifest:
-        return {"metadata": {"finalizers": list(self.finalizers)}}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -11,14 +11,7 @@ the EtcdCluster is gone. The *orphan marker* is a ConfigMap that only the EtcdCl
 leaves it without an owner. The operator never adopts it again, which preserves that evidence while the deletion waits.
 """
 
-from etcd_operator.controllers.cluster.operations.common.steps import (
-    Apply,
-    Delete,
-    Plan,
-    SetFinalizers,
-    SetOwners,
-    Step,
-)
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step, set_owners
 from etcd_operator.controllers.cluster.resources.applied import owned_object, owner_reference
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.deletion import (
@@ -31,6 +24,7 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned, record_objects
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
 from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.steps import update_metadata
 
 _IN_USE_REASON = "Protecting the cluster's objects from deletion, because an ApiServerBinding uses them."
 _UNUSED_REASON = "Ending the protection of the cluster's objects, because no ApiServerBinding uses them."
@@ -41,21 +35,22 @@ def sync_finalizer(state: ClusterState) -> Plan | None:
     """Add or remove the finalizer. Turn a foreground deletion that waits into a background deletion."""
     observed = state.observed
     finalizers = observed.cluster.metadata.finalizers
-    others = tuple(name for name in finalizers if name not in (CLUSTER_FINALIZER, FOREGROUND_FINALIZER))
     if _is_terminating(observed):
         if FOREGROUND_FINALIZER not in finalizers or CLUSTER_FINALIZER not in finalizers:
             return None
         reason = "The garbage collector must not delete new objects while the deletion waits."
-        return Plan.of(SetFinalizers.of(observed.cluster, (*others, CLUSTER_FINALIZER), reason))
+        return Plan.of(*update_metadata(observed.cluster, finalizers={FOREGROUND_FINALIZER: False}, reason=reason))
     is_needed = observed.cluster.spec.storage.deletion_policy == "Delete" or bool(observed.accepted_bindings)
     if CLUSTER_FINALIZER not in finalizers:
         if not is_needed or not _has_adopted_objects(observed):
             return None
         reason = "A deletion must wait for bindings and apply spec.storage.deletionPolicy."
-        return Plan.of(SetFinalizers.of(observed.cluster, (*finalizers, CLUSTER_FINALIZER), reason))
+        return Plan.of(*update_metadata(observed.cluster, finalizers={CLUSTER_FINALIZER: True}, reason=reason))
     if is_needed or observed.accepted_bindings is None or _in_use_config_map(observed):
         return None
-    return Plan.of(SetFinalizers.of(observed.cluster, others, "A deletion needs no work from the operator."))
+    reason = "A deletion needs no work from the operator."
+    unwanted = {CLUSTER_FINALIZER: False, FOREGROUND_FINALIZER: False}
+    return Plan.of(*update_metadata(observed.cluster, finalizers=unwanted, reason=reason))
 
 
 def create_orphan_marker(state: ClusterState) -> Plan | None:
@@ -138,5 +133,5 @@ def _set_owners(observed: Observation, in_use: KubeObject, second: list[Manifest
         current_uids = managed_uids.intersection(owner["uid"] for owner in live.owners)
         if current_uids and current_uids != wanted_uids:
             others = [owner for owner in live.owners if owner["uid"] != in_use.uid and owner["kind"] != first["kind"]]
-            steps.append(SetOwners.of(live, (first, *second, *others), reason))
+            steps.append(set_owners(live, (first, *second, *others), reason))
     return steps

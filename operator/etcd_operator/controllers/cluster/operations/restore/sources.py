@@ -24,7 +24,7 @@ from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     rollback_log_pod,
     rollback_pod,
 )
-from etcd_operator.controllers.cluster.operations.restore.volumes import MAX_STAGING_RETRY_DELAY, StagingVolume
+from etcd_operator.controllers.cluster.operations.restore.volumes import STAGING_BACKOFF, StagingVolume
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
@@ -154,7 +154,7 @@ class InitialBackup(Backup):
     def after_failure(self, restore: PendingRestore) -> Plan | None:
         """Retry after a delay. The cluster has no other data, and the store may work again."""
         now = self.state.observed.at
-        if restore.incompatible or now - datetime.fromisoformat(restore.since) < MAX_STAGING_RETRY_DELAY:
+        if restore.incompatible or now - datetime.fromisoformat(restore.since) < STAGING_BACKOFF.maximum:
             return Plan(waiting=restore.problem)
         retry = replace(restore, phase="Staging", since=timestamp(now), problem="", error_code="")
         return record_restore(self.state.applied, retry, f"Retrying the failed restore. {restore.problem}")

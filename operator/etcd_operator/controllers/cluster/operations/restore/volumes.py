@@ -12,6 +12,7 @@ from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -20,8 +21,8 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.problem import sentences
 
-#: Bounds on the delay before staging is retried. The delay is half of the time spent so far.
-MIN_STAGING_RETRY_DELAY, MAX_STAGING_RETRY_DELAY = timedelta(seconds=5), timedelta(minutes=5)
+#: The delay before staging is retried, from the time spent so far.
+STAGING_BACKOFF = Backoff(minimum=timedelta(seconds=5), maximum=timedelta(minutes=5), factor=0.5)
 
 
 _NO_EXPANSION_MESSAGE = (
@@ -145,9 +146,7 @@ def next_retry_time(pod: Pod, restore: PendingRestore, now: datetime) -> datetim
     """Return when a failed staging or relay pod may be replaced."""
     finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
     last = pod.plausible_time(max(filter(None, finish_times), default=None), now)
-    return last + min(
-        max((last - datetime.fromisoformat(restore.since)) / 2, MIN_STAGING_RETRY_DELAY), MAX_STAGING_RETRY_DELAY
-    )
+    return last + STAGING_BACKOFF.after(last - datetime.fromisoformat(restore.since))
 
 
 def _staged_fences(status: Succeeded) -> tuple[str, ...]:

@@ -17,7 +17,6 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     DeleteCopy,
     IssueLeaf,
     Outcome,
-    SetFinalizers,
     Step,
 )
 from etcd_operator.controllers.cluster.operations.order import RULES
@@ -34,6 +33,7 @@ from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.pki.inspection import inspect
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.rejections import FailedWrites, Rejection
+from etcd_operator.core.steps import MergePatch
 from support.builders import (
     NAMES,
     UID,
@@ -204,8 +204,8 @@ def test_client_rules_run_after_etcd_rules() -> None:
 
 def test_finalizer_is_added_before_first_copy() -> None:
     step = only_step(with_clients(SHOP))
-    assert isinstance(step, SetFinalizers)
-    assert (step.finalizers, step.resource_version) == ((n.CLIENT_COPIES_FINALIZER,), "7")
+    assert isinstance(step, MergePatch)
+    assert (step.body, step.resource_version) == ({"metadata": {"finalizers": [n.CLIENT_COPIES_FINALIZER]}}, "7")
 
 
 def test_copy_has_no_cluster_label_or_owner() -> None:
@@ -304,13 +304,13 @@ def test_unowned_copy_is_not_overwritten_or_deleted(annotations: dict[str, str] 
         in progressing_text(observed)
     )
     step = only_step(with_clients(WEB, has_finalizer=True, copies={COPY_KEY: Secret(unowned)}))
-    assert isinstance(step, SetFinalizers)  # An unowned Secret does not keep the finalizer.
+    assert isinstance(step, MergePatch)  # An unowned Secret does not keep the finalizer.
 
 
 def test_finalizer_is_removed_after_last_copy() -> None:
     step = only_step(with_clients(WEB, has_finalizer=True))
-    assert isinstance(step, SetFinalizers)
-    assert step.finalizers == ()
+    assert isinstance(step, MergePatch)
+    assert step.body == {"metadata": {"finalizers": []}}
     terminating = current_copy(deletionTimestamp="now", annotations={n.CLIENT_UID: UID})
     assert (
         plan_for(with_clients(WEB, has_finalizer=True, copies={COPY_KEY: Secret(terminating)})).rule == "steady_state"
