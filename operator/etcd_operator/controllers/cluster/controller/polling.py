@@ -105,7 +105,7 @@ def is_progress(plan: Plan) -> bool:
     return bool(plan.steps) and not plan.is_reminder
 
 
-def progress_marker(cluster: EtcdCluster, names: Names, objects: Objects) -> int:
+def objects_digest(cluster: EtcdCluster, names: Names, objects: Objects) -> int:
     """Return a value that changes when the user's request or one of the cluster's objects changes.
 
     It ignores the status and the StatefulSet, which the operator itself writes while the cluster is blocked.
@@ -115,7 +115,7 @@ def progress_marker(cluster: EtcdCluster, names: Names, objects: Objects) -> int
     return hash((cluster.metadata.generation, frozenset(cluster.metadata.annotations.items()), frozenset(versions)))
 
 
-def process_marker(objects: Objects) -> int:
+def processes_digest(objects: Objects) -> int:
     """Return a value that changes when earlier responses of the members can no longer be reused.
 
     The value ignores pod readiness. A hung member's pod turns unready while the operator waits for its response, and

@@ -1,5 +1,6 @@
 """Reconciles an EtcdCluster: observe, plan, execute, and update the status.
 
+`_sync_live` is the whole loop: `_evaluate` observes and plans, and `_execute` sends the steps and writes the status.
 The controller's in-memory state is safe to lose. `polling` decides when a cluster is reconciled without an event.
 An evaluation of cached objects may conclude that there is nothing to do. Anything else is planned again from a live
 read.
@@ -14,7 +15,7 @@ import structlog
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost
-from etcd_operator.clients.kube.resources import APISERVERBINDINGS
+from etcd_operator.controllers.cluster.controller.dependencies import binding_keys, dependency_keys
 from etcd_operator.controllers.cluster.controller.etcd_requests import RecentRequests
 from etcd_operator.controllers.cluster.controller.finalizer import (
     REBIND_GRACE_SECONDS,
@@ -30,8 +31,8 @@ from etcd_operator.controllers.cluster.controller.polling import (
     PollSchedule,
     is_impaired,
     is_progress,
-    process_marker,
-    progress_marker,
+    objects_digest,
+    processes_digest,
     schedule_polls,
 )
 from etcd_operator.controllers.cluster.execute.executor import (
@@ -39,11 +40,9 @@ from etcd_operator.controllers.cluster.execute.executor import (
     ClusterExecutor,
 )
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
-from etcd_operator.controllers.cluster.observe.auth import tracks_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.observe.objects import Inventory, PreviousRead
 from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
-from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
 from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE, summarize
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome, Plan, RecordBootstrap, Step
@@ -51,14 +50,12 @@ from etcd_operator.controllers.cluster.operations.deletion.rules import sync_fin
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.available import has_had_clients
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest, binding_namespaces
-from etcd_operator.core.kube.shards import referenced_cluster
+from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
 from etcd_operator.core.rejections import FailedWrites
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 from etcd_operator.runtime.executor import Failure
@@ -94,8 +91,9 @@ class ClusterMemory(Memory):
     pending: PendingEvaluation | None = None
     #: When the cluster last made progress: a step was executed, or an object or a condition changed.
     idle_since: float = 0.0
-    progress_marker: int | None = None
-    process_marker: int | None = None
+    #: The results of the functions with these names in the previous evaluation.
+    objects_digest: int | None = None
+    processes_digest: int | None = None
     #: The result of `Fleet.turn` for the last status.
     turn: Turn = field(default_factory=Turn)
     #: No object can be created in a terminating namespace.
@@ -108,6 +106,21 @@ class ClusterMemory(Memory):
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
     template_check: TemplateCheck = field(default_factory=TemplateCheck)
     missing_pods: MissingPods = field(default_factory=MissingPods)
+
+    def has_other_processes(self, inventory: Inventory) -> bool:
+        return processes_digest(inventory.objects) != self.processes_digest
+
+    def remember(self, inventory: Inventory, now: float) -> None:
+        """Note what has changed since the previous evaluation."""
+        self.previous_read = PreviousRead(known_cas=inventory.known_cas, warnings=inventory.warnings)
+        self.processes_digest = processes_digest(inventory.objects)
+        if (digest := objects_digest(inventory.cluster, inventory.names, inventory.objects)) != self.objects_digest:
+            self.objects_digest = digest
+            self.idle_since = now
+        if self.generation != inventory.cluster.metadata.generation:
+            # A change of the spec may fix the rejected writes, so it ends their backoff.
+            self.generation = inventory.cluster.metadata.generation
+            self.failed_writes = FailedWrites()
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +160,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         """Evaluate the cached objects. If there is anything to write, start again from a live read."""
         if memory.namespace_terminating or memory.needs_live_read:
             return None
-        cached = await self._read_and_evaluate(memory, raw, recent, refresh=False)
+        cached = await self._evaluate(memory, raw, recent, refresh=False)
         if not cached.plan.steps and not cached.plan.checks:
             status = self._build_status(cached)
             if not self._is_status_due(cached, status):
@@ -183,17 +196,10 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         waiting clusters that may now start theirs.
         """
         if key.kind == "ApiServerBinding":
-            return {cluster for alias in self._binding_keys(key) for cluster in self._dependents.get(alias, ())}
+            return {cluster for alias in binding_keys(self._cache, key) for cluster in self._dependents.get(alias, ())}
         if key.kind != self.kind:
             return super().dependents(key)
         return [Key(self.kind, *name) for name in self._fleet.next_clusters()]
-
-    def _binding_keys(self, binding: Key) -> Iterable[Key]:
-        """Return the dependency keys that a change of the binding triggers."""
-        yield from (binding, _any_binding(binding.namespace))
-        for entry in self._cache.entries(APISERVERBINDINGS, binding.namespace, name=binding.name):
-            if entry.content:
-                yield _any_binding_of(binding.namespace, referenced_cluster(entry.parse()))
 
     async def finalize(self, memory: ClusterMemory, raw: Manifest) -> Result:
         """Reconcile as usual while a binding uses the cluster. Then clean up, with one finalizer at a time."""
@@ -222,13 +228,56 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if memory.namespace_terminating:
             memory.pending = None
             return Result()
-        current = await self._read_and_evaluate(memory, raw, recent, refresh=True)
+        current = await self._evaluate(memory, raw, recent, refresh=True)
         memory.needs_live_read = current.inventory.has_unwatched_objects
         if _may_be_in_terminating_namespace(current):
             memory.namespace_terminating = await release_terminating_namespace(self._kube, memory.key.namespace)
             if memory.namespace_terminating:
                 return Result()
         return await self._execute(await self._with_recent_responses(current))
+
+    async def _evaluate(
+        self, memory: ClusterMemory, raw: Manifest, recent: Responses | None, *, refresh: bool
+    ) -> Evaluation:
+        """Observe and plan, from live objects if `refresh`. `recent` has reusable responses of all members."""
+        memory.pending = None
+        inventory = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
+        if memory.has_other_processes(inventory):
+            recent = None  # The responses may come from pods that no longer exist.
+        memory.remember(inventory, self._clock.monotonic())
+        state = await self._observe(memory, inventory, recent, refresh=refresh)
+        return Evaluation(memory, inventory, state, self._plan(memory, state))
+
+    async def _observe(
+        self, memory: ClusterMemory, inventory: Inventory, recent: Responses | None, *, refresh: bool
+    ) -> ClusterState:
+        """Query the members, add what this process remembers about earlier writes, and derive the state."""
+        await self._fleet.load(inventory.cluster)
+        started_at = self._clock.monotonic()
+        observed, client_secrets = await asyncio.gather(
+            self._observer.observe(inventory, recent, refresh=refresh),
+            self._clients.observe(inventory.cluster, inventory.objects.secrets, refresh=refresh),
+        )
+        observed = replace(
+            memory.etcd_requests.add_to(observed, started_at),
+            client_secrets=client_secrets,
+            accepted_mutations=memory.accepted_mutations,
+            handled_rejections=memory.failed_writes.rejections(self._clock.monotonic(), handled=True),
+        )
+        self._set_dependencies(memory, *dependency_keys(inventory, observed))
+        state = derive_state(observed)
+        if rejected_pods := await memory.template_check.find_rejections(self._kube, state, self._clock.monotonic()):
+            state = derive_state(replace(observed, template_rejections=rejected_pods))
+        return memory.missing_pods.add_to(state)
+
+    def _plan(self, memory: ClusterMemory, state: ClusterState) -> Plan:
+        """Plan around the rejected writes, and forget those that are no longer needed."""
+        decision = decide(state, memory.failed_writes.rejections(self._clock.monotonic()))
+        # While requests to etcd are paused, the rules do not propose them even if they are still needed.
+        if not state.observed.etcd_request_pause:
+            for write in decision.obsolete:
+                memory.failed_writes.forget(write)
+        return decision.plan
 
     async def _with_recent_responses(self, current: Evaluation) -> Evaluation:
         """Plan again if steps rely on old responses. A member that has failed since must not count toward quorum."""
@@ -238,33 +287,17 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         state = derive_state(await self._observer.query_again(current.inventory, observed))
         return replace(current, state=state, plan=self._plan(current.memory, state))
 
-    async def _read_and_evaluate(
-        self, memory: ClusterMemory, raw: Manifest, recent: Responses | None, *, refresh: bool
-    ) -> Evaluation:
-        """Plan from live objects if `refresh`, otherwise from cached ones. `recent` must be from all members."""
-        memory.pending = None
-        inventory = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
-        memory.previous_read = inventory.for_next_read()
-        marker = progress_marker(inventory.cluster, inventory.names, inventory.objects)
-        if marker != memory.progress_marker:
-            memory.progress_marker = marker
-            memory.idle_since = self._clock.monotonic()
-        if (processes := process_marker(inventory.objects)) != memory.process_marker:
-            memory.process_marker = processes
-            recent = None  # The responses may come from pods that no longer exist.
-        return await self._evaluate(memory, inventory, recent, refresh=refresh)
-
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
         structlog.contextvars.bind_contextvars(rule=plan.rule)
         for check in plan.checks:
             if failure := await self._build_executor(current).attempt(check, plan.rule):
-                return await self._report_failures(current, [failure])
+                return await self._handle_failures(current, [failure])
         self._report_confirmed_requests(current)
         if plan.steps:
             memory.needs_live_read = True
             if failures := await self._execute_steps(current):
-                return await self._report_failures(current, failures)
+                return await self._handle_failures(current, failures)
             # After progress, the next evaluation probably has something to write. Starting from the cache wastes CPU.
             memory.needs_live_read = current.inventory.has_unwatched_objects or is_progress(plan)
         return self._schedule_next_reconcile(current, await self._update_status(current))
@@ -282,8 +315,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._report_steps(current, replace(plan, steps=tuple(completed)))
         return [failure for failure in results if failure]
 
-    async def _report_failures(self, current: Evaluation, failures: list[Failure]) -> Result:
-        """Report a rejection in the status. Raises the first error if it may be transient, unless it is from etcd."""
+    async def _handle_failures(self, current: Evaluation, failures: list[Failure]) -> Result:
+        """Decide how to continue after failed steps.
+
+        A rejection goes into the status, and other rules continue. A transient error from etcd pauses the requests to
+        etcd. A transient error from Kubernetes is raised, so that the base class retries.
+        """
         memory, error = current.memory, failures[0].error
         if isinstance(error, Forbidden) and error.namespace_terminating:
             # The EtcdCluster will be deleted with its namespace, so do not recreate its objects.
@@ -306,27 +343,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             raise error
         return _continue_now(current)
 
-    def _report_new_rejections(self, current: Evaluation, failures: list[Failure]) -> None:
-        for failure in failures:
-            if failure.rejection and failure.is_new:
-                self._events.emit(current.inventory.raw, "Warning", failure.rejection.reason, failure.rejection.message)
-
-    def _report_confirmed_requests(self, current: Evaluation) -> None:
-        confirmed = current.memory.etcd_requests.pop_confirmed(current.state.membership)
-        self._report_steps(current, Plan(steps=confirmed))
-
-    def _report_steps(self, current: Evaluation, completed: Plan) -> None:
-        self._emit_events(current.inventory.raw, events_for_steps(completed, published=has_had_clients(current.state)))
-
-    def _plan(self, memory: ClusterMemory, state: ClusterState) -> Plan:
-        """Plan around the rejected writes, and forget those that are no longer needed."""
-        decision = decide(state, memory.failed_writes.rejections(self._clock.monotonic()))
-        # While requests to etcd are paused, the rules do not propose them even if they are still needed.
-        if not state.observed.etcd_request_pause:
-            for write in decision.obsolete:
-                memory.failed_writes.forget(write)
-        return decision.plan
-
     def _build_executor(self, current: Evaluation) -> ClusterExecutor:
         memory, inventory, state = current.memory, current.inventory, current.state
         return ClusterExecutor(
@@ -340,60 +356,17 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             proxies=Proxies.of(state),
         )
 
-    async def _evaluate(
-        self, memory: ClusterMemory, inventory: Inventory, recent: Responses | None, *, refresh: bool
-    ) -> Evaluation:
-        if memory.generation != inventory.cluster.metadata.generation:
-            # A change of the spec may fix the rejected writes, so it ends their backoff.
-            memory.generation = inventory.cluster.metadata.generation
-            memory.failed_writes = FailedWrites()
-        await self._fleet.load(inventory.cluster)
-        started_at = self._clock.monotonic()
-        observed, cross_namespace = await asyncio.gather(
-            self._observer.observe(inventory, recent, refresh=refresh),
-            self._clients.observe(inventory.cluster, inventory.objects.secrets, refresh=refresh),
-        )
-        observed = replace(
-            observed,
-            client_secrets=cross_namespace,
-            accepted_mutations=memory.accepted_mutations,
-            handled_rejections=memory.failed_writes.rejections(self._clock.monotonic(), handled=True),
-        )
-        observed = memory.etcd_requests.add_to(observed, started_at)
-        self._set_dependencies(memory, *_dependencies(inventory, observed))
-        state = derive_state(observed)
-        if rejected_pods := await memory.template_check.find_rejections(self._kube, state, self._clock.monotonic()):
-            state = derive_state(replace(observed, template_rejections=rejected_pods))
-        state = memory.missing_pods.add_to(state)
-        return Evaluation(memory, inventory, state, self._plan(memory, state))
+    def _report_new_rejections(self, current: Evaluation, failures: list[Failure]) -> None:
+        for failure in failures:
+            if failure.rejection and failure.is_new:
+                self._events.emit(current.inventory.raw, "Warning", failure.rejection.reason, failure.rejection.message)
 
-    def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
-        memory, plan, now = current.memory, current.plan, self._clock.monotonic()
-        is_repeated = plan.steps == memory.last_steps
-        memory.last_steps = plan.steps
-        if is_progress(plan) and not is_repeated:
-            memory.idle_since = now
-            return _continue_now(current)
-        schedule = schedule_polls(
-            current.state,
-            plan,
-            status,
-            has_rejections=bool(memory.failed_writes.rejections(now)),
-            idle_seconds=now - memory.idle_since,
-            cluster_count=len(self._memories),
-        )
-        health_check = HealthCheck(self._observer.endpoints(current.inventory), current.state)
-        memory.pending = PendingEvaluation(
-            due_at=now + schedule.evaluation_delay, schedule=schedule, health_check=health_check
-        )
-        return self._next_poll(memory.pending)
+    def _report_confirmed_requests(self, current: Evaluation) -> None:
+        confirmed = current.memory.etcd_requests.pop_confirmed(current.state.membership)
+        self._report_steps(current, Plan(steps=confirmed))
 
-    def _next_poll(self, pending: PendingEvaluation) -> Result:
-        schedule = pending.schedule
-        delay = pending.due_at - self._clock.monotonic()
-        if pending.health_check.has_members:
-            delay = min(delay, schedule.health_check_interval)
-        return Result(requeue_after=delay, priority=schedule.priority, are_events_urgent=schedule.are_events_urgent)
+    def _report_steps(self, current: Evaluation, completed: Plan) -> None:
+        self._emit_events(current.inventory.raw, events_for_steps(completed, published=has_had_clients(current.state)))
 
     def _build_status(self, current: Evaluation) -> EtcdClusterStatus:
         problem = summarize(current.memory.failed_writes.rejections(self._clock.monotonic()))
@@ -444,27 +417,33 @@ class EtcdClusterController(BaseController[ClusterMemory]):
                 memory.idle_since = self._clock.monotonic()
         return new
 
+    def _schedule_next_reconcile(self, current: Evaluation, status: EtcdClusterStatus) -> Result:
+        memory, plan, now = current.memory, current.plan, self._clock.monotonic()
+        is_repeated = plan.steps == memory.last_steps
+        memory.last_steps = plan.steps
+        if is_progress(plan) and not is_repeated:
+            memory.idle_since = now
+            return _continue_now(current)
+        schedule = schedule_polls(
+            current.state,
+            plan,
+            status,
+            has_rejections=bool(memory.failed_writes.rejections(now)),
+            idle_seconds=now - memory.idle_since,
+            cluster_count=len(self._memories),
+        )
+        health_check = HealthCheck(self._observer.endpoints(current.inventory), current.state)
+        memory.pending = PendingEvaluation(
+            due_at=now + schedule.evaluation_delay, schedule=schedule, health_check=health_check
+        )
+        return self._next_poll(memory.pending)
 
-def _dependencies(inventory: Inventory, observed: Observation) -> Iterable[Key]:
-    location = (inventory.names.namespace, inventory.names.name)
-    yield from (_any_binding_of(namespace, location) for namespace in binding_namespaces(inventory.raw))
-    yield from (Key("ApiServerBinding", *name.split("/")) for name in observed.accepted_bindings or ())
-    if backup := bootstrap_backup_name(inventory.cluster):
-        yield Key("EtcdBackup", inventory.names.namespace, backup)
-    if observed.consumers is not None:
-        yield from (Key("EtcdBackup", inventory.names.namespace, name) for name in observed.consumers.backups)
-    if tracks_bindings(inventory.cluster) or observed.consumers is not None:
-        yield from map(_any_binding, binding_namespaces(inventory.raw))
-
-
-def _any_binding(namespace: str) -> Key:
-    """Return the key that stands for all bindings of a namespace, including those that do not exist yet."""
-    return Key("ApiServerBinding", namespace, "")
-
-
-def _any_binding_of(namespace: str, cluster: tuple[str, str]) -> Key:
-    """Return the key that stands for the existing bindings of a namespace that refer to one EtcdCluster."""
-    return Key("ApiServerBinding", namespace, "/".join(cluster))
+    def _next_poll(self, pending: PendingEvaluation) -> Result:
+        schedule = pending.schedule
+        delay = pending.due_at - self._clock.monotonic()
+        if pending.health_check.has_members:
+            delay = min(delay, schedule.health_check_interval)
+        return Result(requeue_after=delay, priority=schedule.priority, are_events_urgent=schedule.are_events_urgent)
 
 
 def _may_be_in_terminating_namespace(current: Evaluation) -> bool:

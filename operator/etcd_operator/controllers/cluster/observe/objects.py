@@ -75,9 +75,6 @@ class Inventory:
         objects = (*self.objects.all(), *self.objects.foreign)
         return not all(is_watched(CLUSTER_KINDS[live.kind], live.raw) for live in objects)
 
-    def for_next_read(self) -> PreviousRead:
-        return PreviousRead(known_cas=self.known_cas, warnings=self.warnings)
-
 
 class ObjectObserver:
     """Reads the objects of all clusters. `domain` is the DNS domain of the Kubernetes cluster."""

@@ -64,7 +64,7 @@ class AppliedCluster:
         template_hash: Short hash of the rendering of the applied spec.
         other_specs: During a rolling restart, the other specs that members run or will run, by template hash.
         renderings: The pod template and etcd settings of each template hash. The builders prefer them to the spec.
-        stateful_set_hash: The template hash from which the pod template is built.
+        stateful_set_hash: Selects the rendering that the StatefulSet gets.
         cluster_id: etcd's cluster ID, or "" until bootstrap is recorded. Once it is set, every member that is not
             joining has the bootstrap guard.
     """
@@ -82,7 +82,7 @@ class AppliedCluster:
     #: The template hash that all members should reach. It differs from `template_hash` during a rolling restart, and is
     #: "" while the user's spec cannot be rolled out.
     target_hash: str = ""
-    #: Set while the user's spec still requests a template hash whose rollout was reverted.
+    #: Set while the user's spec is still the one whose rollout was reverted.
     reverted: RevertedRollout | None = None
     #: The value of the restart annotation for the last completed restart.
     restart: str = ""

@@ -95,7 +95,7 @@ class Rendering:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RevertedRollout:
-    """A rollout that was stopped because a pod was not created. It stays stopped while its hash is requested."""
+    """A rollout that was stopped because a pod was not created. It stays stopped until the spec changes."""
 
     template_hash: TemplateHash
     cause: str

@@ -42,7 +42,7 @@ STANDALONE_READINESS_PATH = "/readyz?exclude=data_corruption"
 
 
 def stateful_set(applied: AppliedCluster) -> Manifest:
-    # Claim templates are immutable, so they do not follow the template hash.
+    # Claim templates are immutable, so they do not change with the pod template.
     claims = [] if applied.in_memory else [_volume_claim(applied)]
     applied = applied.with_spec_of(applied.stateful_set_hash)
     spec = {

@@ -25,8 +25,8 @@ def with_checks(state: ClusterState, plan: Plan, checks: Iterable[Check]) -> Pla
 def pod_checks(state: ClusterState, member: MemberState, template_hash: str = "") -> tuple[Check, ...]:
     """Return the checks for replacing a member's pod.
 
-    `template_hash` is the template hash of the new pod, and defaults to the member's current template hash. A member
-    that is known not to run needs no checks, because deleting its pod cannot reduce availability.
+    `template_hash` selects the new pod's template, and defaults to the member's current one. A member that
+    is known not to run needs no checks, because deleting its pod cannot reduce availability.
     """
     if member.pod is None or member.pod.is_terminating or member.cannot_run:
         return ()

@@ -10,6 +10,7 @@ Each state of a restore is recorded on the ConfigMap and the StatefulSet before 
   derive from a new cluster token. The claims and the status are then updated to match.
 - Starting: The members start, and normal healing applies.
 - Completed: The restored data is verified.
+- Failed: The staging cannot succeed and the data is unchanged, or the restored data failed its verification.
 
 These states are the same for every source of data. `sources` has what differs between them.
 """
@@ -54,7 +55,7 @@ from etcd_operator.core.problem import sentences
 
 
 def stage_restore(state: ClusterState) -> Plan | None:
-    """Start or continue the requested restore, or cancel one that was withdrawn."""
+    """Start or continue the requested restore, or cancel one that was withdrawn. `wait_for_restore` has the waits."""
     plan = _plan_staging(state)
     return plan if plan and plan.steps else None
 

@@ -258,7 +258,7 @@ def _stateful_set_hash(observed: Observation, applied: AppliedCluster) -> str:
 
     A pod that is recreated for another reason during a rollout therefore uses a spec that is known to work. While a
     target is set, only the target or the applied hash is chosen, because the API server might never accept a
-    template hash that the user has since replaced. Without a target, every member keeps its template hash.
+    template that the user has since replaced. Without a target, every member keeps its template hash.
     """
     pods = {member: observed.objects.pods.get(member) for member in applied.members}
     others = {applied.target_hash} if applied.target_hash else applied.other_specs.keys()
