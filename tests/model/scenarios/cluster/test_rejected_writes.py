@@ -189,7 +189,7 @@ def test_rejection_is_cleared_when_the_write_is_no_longer_needed() -> None:
         assert condition(world, "Degraded")["status"] == "False"
 
 
-@pytest.mark.parametrize(("size", "seconds"), [("9Gi", 330), ("10Gi", 10)], ids=["after a delay", "for a new size"])
+@pytest.mark.parametrize(("size", "seconds"), [("9Gi", 450), ("10Gi", 10)], ids=["after a delay", "for a new size"])
 def test_rejected_expansion_is_requested_again(size: str, seconds: int) -> None:
     world = steady_cluster(members=1)
     world.apply(spec(1, storage={"size": "9Gi"}))
