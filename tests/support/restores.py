@@ -43,6 +43,7 @@ def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, 
 
 def cluster(
     *,
+    phase: str | None = None,
     state: str = "",
     failure: str | None = None,
     of: str = REQUEST_ID,
@@ -64,6 +65,7 @@ def cluster(
         "lastTransitionTime": since,
     }
     status: dict[str, Any] = {
+        "phase": phase,
         "version": version,
         "clusterID": "c1",
         "conditions": [condition],

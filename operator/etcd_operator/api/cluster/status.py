@@ -7,7 +7,6 @@ from pydantic import Field
 from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
 from etcd_operator.api.cluster.access import AccessControlStatus, PrefixOwner
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.tls import CAReservation
@@ -263,4 +262,5 @@ class EtcdClusterStatus(ApiModel):
     @property
     def is_down_for_hibernation(self) -> bool:
         """Whether clients cannot write because of a hibernation. False while a requested hibernation is refused."""
-        return any(entry.type == "Available" and entry.reason in HIBERNATION_REASONS for entry in self.conditions)
+        is_available = any(entry.type == "Available" and entry.status == "True" for entry in self.conditions)
+        return self.phase in ("Hibernating", "Hibernated", "Resuming") and not is_available

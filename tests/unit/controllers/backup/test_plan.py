@@ -25,7 +25,6 @@ from support.backups import (
     save_container_status,
 )
 from support.helpers import agent_error, agent_result
-from support.plugin import condition
 
 STARTING = "Waiting for the backup Job to report progress."
 SAVED = "Saved revision 118204 from member tenant-a-1. The checksum was verified."
@@ -43,7 +42,7 @@ def test_running_cluster_does_not_block_backup() -> None:
         ({"cluster": None}, "ClusterNotFound"),
         ({"cluster": cluster(bootstrap=None)}, "ClusterNotReady"),
         ({"cluster": cluster(endpoints=None)}, "ClusterNotReady"),
-        ({"cluster": cluster(conditions=[condition("Available", "Hibernated")])}, "ClusterHibernated"),
+        ({"cluster": cluster(phase="Hibernated")}, "ClusterHibernated"),
         ({"secrets": {"s3": None}}, "StoreNotReady"),
         ({"secrets": {"s3": frozenset({"AWS_ACCESS_KEY_ID"})}}, "StoreNotReady"),
         ({"spec": {"store": {"volume": {"claimName": "backups"}}}, "claim_exists": False}, "StoreNotReady"),

@@ -21,7 +21,6 @@ from etcd_operator.core.kube.names import CLIENT_OF, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
 from etcd_operator.core.pki.inspection import ca_bundle_digest
 from support.merge_patch import merged
-from support.plugin import condition
 
 AT = datetime(2026, 11, 30, tzinfo=UTC)
 ACCESS = {"ca.crt": b"ca", "tls.crt": b"cert", "tls.key": b"key"}
@@ -697,8 +696,8 @@ def test_last_field_manager_of_arguments_is_identified() -> None:
     assert manager_of_arguments(make_observation()) == "an unknown client"
 
 
-@pytest.mark.parametrize(("available", "expected"), [("Hibernated", "ClusterHibernated"), ("QuorumHealthy", "")])
-def test_binding_waits_for_a_hibernated_cluster_but_not_for_a_refused_request(available: str, expected: str) -> None:
+@pytest.mark.parametrize(("phase", "expected"), [("Hibernated", "ClusterHibernated"), ("Blocked", "")])
+def test_binding_waits_for_a_hibernated_cluster_but_not_for_a_refused_request(phase: str, expected: str) -> None:
     manifest = cluster(hibernation="Enabled").model_dump(by_alias=True, exclude_none=True, mode="json")
-    manifest["status"]["conditions"] = [condition("Available", available)]
+    manifest["status"] |= {"phase": phase, "conditions": []}
     assert reason(make_observation(cluster=EtcdCluster.model_validate(manifest))) == expected

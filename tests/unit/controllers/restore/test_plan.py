@@ -90,8 +90,8 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
     [
         (restore_observation(None), "ClusterNotFound"),
         (restore_observation(cluster(bootstrapped=False)), "ClusterNotReady"),
-        (restore_observation(cluster(available="False", reason="Hibernated")), "ClusterNotReady"),
-        (restore_observation(cluster(available="False", reason="Resuming")), "ClusterNotReady"),
+        (restore_observation(cluster(available="False", phase="Hibernated")), "ClusterNotReady"),
+        (restore_observation(cluster(available="False", phase="Resuming")), "ClusterNotReady"),
         (restore_observation(cluster(), source=BACKUP_RUNNING), "WaitingForBackup"),
         (restore_observation(cluster(), blocking_restore="EtcdRestore other"), "WaitingForOtherRestore"),
         (restore_observation(cluster(version="3.6.16")), "IncompatibleVersion"),

@@ -460,7 +460,7 @@ def put_cluster(world: World, available: str, **status: Any) -> None:
 
 
 def test_schedule_is_suspended_while_the_cluster_is_hibernated(world: World) -> None:
-    put_cluster(world, "Hibernated")
+    put_cluster(world, "Hibernated", phase="Hibernated")
     assert world.reconcile(NOW + timedelta(days=2)).requeue_after is None
     assert (world.backups(), world.too_old_gauge()) == ([], 0)
     assert world.named("EtcdBackupSchedule", "a")["status"]["phase"] == "Suspended"
