@@ -3,7 +3,8 @@
 from typing import Any
 
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Plan
-from etcd_operator.controllers.cluster.operations.order import plan
+from etcd_operator.controllers.cluster.operations.order import decide
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import live, make_state, with_object
 
@@ -35,3 +36,8 @@ def apply_plans(observed: Observation) -> Observation:
         for step in applies:
             observed = with_object(observed, kinds[step.manifest["kind"]], live(step.manifest))
     return observed
+
+
+def plan(state: ClusterState) -> Plan:
+    """Return the next steps for a cluster without rejected writes."""
+    return decide(state, {}).plan

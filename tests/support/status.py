@@ -5,11 +5,12 @@ from dataclasses import replace
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
-from etcd_operator.controllers.cluster.operations.order import derive_state, plan
+from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.build import build_cluster_status
+from support.plans import plan
 
 
 def status_for(state: ClusterState, outcome: Outcome | None = None, turn: Turn | None = None) -> EtcdClusterStatus:

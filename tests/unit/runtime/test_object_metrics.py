@@ -3,12 +3,12 @@
 from typing import Any
 
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
-from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.object_metrics import GAUGES, PREFIX
 from support.builders import down, make_state, observation
+from support.plans import plan
 from support.status import status_for
 
 

@@ -11,7 +11,6 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Outcome, Plan, RecordBootstrap
 from etcd_operator.controllers.cluster.operations.gates import OperationName
-from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.build import has_changed
@@ -42,6 +41,7 @@ from support.builders import (
     without,
     without_status,
 )
+from support.plans import plan
 from support.proxies import proxied
 from support.status import available_condition, degraded_condition, progressing_condition, ready_condition, status_for
 
@@ -419,7 +419,7 @@ def test_bootstrap_and_deletions_always_emit_events() -> None:
 
 
 def test_rejected_write_sets_degraded() -> None:
-    refused = Outcome(plan=Plan(), error=Problem(reason="APIRequestFailed", message="Cannot apply x."))
+    refused = Outcome(plan=Plan(), rejection=Problem(reason="APIRequestFailed", message="Cannot apply x."))
     condition = degraded_condition(make_state(observation()), refused)
     assert (condition.status, condition.reason, condition.message) == (
         "True",

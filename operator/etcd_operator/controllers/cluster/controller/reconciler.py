@@ -369,11 +369,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._emit_events(current.inventory.raw, events_for_steps(completed, published=has_had_clients(current.state)))
 
     def _build_status(self, current: Evaluation) -> EtcdClusterStatus:
-        problem = summarize(current.memory.failed_writes.rejections(self._clock.monotonic()))
-        if current.plan.steps or current.plan.waiting:
-            outcome = Outcome(plan=current.plan, unrelated_rejection=problem)
-        else:
-            outcome = Outcome(plan=current.plan, error=problem)
+        rejections = current.memory.failed_writes.rejections(self._clock.monotonic())
+        outcome = Outcome(plan=current.plan, rejection=summarize(rejections))
         cluster = current.inventory.cluster
         current.memory.turn = self._fleet.turn(cluster)
         status = build_cluster_status(current.state, outcome, current.memory.turn)

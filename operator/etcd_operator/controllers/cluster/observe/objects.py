@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.kube.cache import Reader, WatchCache, is_watched
-from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.cache import Reader, is_watched
+from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import KubeError, NotFound
 from etcd_operator.clients.kube.resources import (
     CERTIFICATEREQUESTS,
@@ -40,7 +40,7 @@ from etcd_operator.controllers.cluster.state.trust import contains_foreign_ca
 from etcd_operator.core.kube.names import CLUSTER_LABEL, MAX_MEMBERS, Manifest, Names
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Workload
 from etcd_operator.core.kube.warning_events import WarningEvent
-from etcd_operator.runtime.clock import Clock
+from etcd_operator.runtime.controller import Context
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -77,16 +77,14 @@ class Inventory:
 
 
 class ObjectObserver:
-    """Reads the objects of all clusters. `domain` is the DNS domain of the Kubernetes cluster."""
+    """Reads the objects of all clusters."""
 
-    def __init__(
-        self, kube: Kube, cache: WatchCache, placements: PlacementObserver, *, domain: str, clock: Clock
-    ) -> None:
-        self._kube = kube
-        self._cache = cache
-        self._clock = clock
+    def __init__(self, context: Context, placements: PlacementObserver) -> None:
+        self._kube = context.kube
+        self._cache = context.cache
+        self._clock = context.clock
         self._placements = placements
-        self._domain = domain
+        self._domain = context.settings.cluster_domain or cluster_domain()
 
     async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool) -> Inventory:
         """Parse the EtcdCluster and read its objects: from the API server if `refresh`, otherwise from the cache."""

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
@@ -51,17 +50,11 @@ class Observer:
         self._clock = context.clock
         self._new_id = context.new_id
         self._images = context.agent_image
-        self._pull_secrets = context.settings.agent_pull_secrets
         self._settings = context.settings
-        self._namespace = context.settings.pod_namespace
-        self._metrics_namespaces = context.settings.metrics_namespaces
         self._watch_namespaces = context.settings.watch_namespaces
         # Only an operator that watches all namespaces may read cluster-scoped objects.
         self._placements = PlacementObserver(context.kube, allowed=not self._watch_namespaces, clock=context.clock)
-        domain = context.settings.cluster_domain or cluster_domain()
-        self._objects = ObjectObserver(
-            context.kube, context.cache, self._placements, domain=domain, clock=context.clock
-        )
+        self._objects = ObjectObserver(context, self._placements)
         self._members = MemberObserver(context)
         self._restores = RestoreObserver(context.kube, context.etcd)
         self._auth = AuthObserver(context.etcd)
@@ -135,10 +128,10 @@ class Observer:
             rival_reservations=await list_rival_reservations(self._kube, self._watch_namespaces, inventory.cluster),
             nodes=nodes,
             bound_etcd_urls=server_urls,
-            operator_namespace=self._namespace,
-            metrics_namespaces=self._metrics_namespaces,
+            operator_namespace=self._settings.pod_namespace,
+            metrics_namespaces=self._settings.metrics_namespaces,
             agent_image=await self._images.name(),
-            agent_pull_secrets=self._pull_secrets,
+            agent_pull_secrets=self._settings.agent_pull_secrets,
             is_backup_running=await is_backup_running(self._cache, inventory.names),
             backup=backup,
             backup_problem=backup_problem,

@@ -143,8 +143,10 @@ PREFLIGHT_RULES = (
     Rule(bootstrap_marker.mark_bootstrap_backup, blocks={Trait.ANY}),
 )
 
-#: Switching to restored data and recovering the quorum both replace the etcd cluster. No later rule runs meanwhile.
-OFFLINE_RULES = (
+RULES = (
+    *PREFLIGHT_RULES,
+    # --- Offline. Switching to restored data and recovering the quorum both replace the etcd cluster. No later rule
+    # runs meanwhile.
     Rule(workload.restore_selector_labels, Trait.WHILE_HIBERNATED),
     # A rejected NetworkPolicy must not keep a restored cluster down. The Services still keep clients out.
     Rule(control.close_client_ports),
@@ -156,11 +158,8 @@ OFFLINE_RULES = (
     Rule(
         force_new_cluster.recover_quorum, Trait.USES_DATA_RECORDS, blocks={Trait.ANY}, operation=OperationName.RECOVERY
     ),
-)
-
-#: Later rules need the cluster's identity and certificates. The cluster ID is recorded in the status first, then
-#: on the claims, then on the ConfigMap.
-BOOTSTRAP_RULES = (
+    # --- Bootstrap. Later rules need the cluster's identity and certificates. The cluster ID is recorded in the status
+    # first, then on the claims, then on the ConfigMap.
     Rule(bootstrap.wait_for_valid_spec, Trait.WHILE_HIBERNATED),
     Rule(bootstrap.record_bootstrap, blocks={Trait.ANY}),
     Rule(bootstrap.remove_abandoned_members, blocks={Trait.ANY}),
@@ -178,10 +177,7 @@ BOOTSTRAP_RULES = (
         Trait.STARTS_NO_POD | Trait.WHILE_HIBERNATED,
         operation=OperationName.CERTIFICATES,
     ),
-)
-
-#: etcd's member list is the source of truth, so it changes before the Kubernetes objects do.
-MEMBERSHIP_RULES = (
+    # --- Membership. etcd's member list is the source of truth, so it changes before the Kubernetes objects do.
     Rule(changes.replace_member_without_data),
     Rule(replacement.replace_member_on_deleted_node, Trait.AFTER_RESUME),
     Rule(corruption.replace_corrupt_member),
@@ -197,10 +193,7 @@ MEMBERSHIP_RULES = (
     # A node drain could otherwise evict a quorum of the remaining members.
     Rule(workload.lower_disruption_budget, blocks={changes.remove_surplus_members, Trait.REPORTS_PROGRESS}),
     Rule(changes.remove_surplus_members, Trait.DISRUPTIVE),
-)
-
-#: The configuration must be written and mounted before a pod is replaced or a learner is promoted.
-SYNC_RULES = (
+    # --- Sync. The configuration must be written and mounted before a pod is replaced or a learner is promoted.
     Rule(workload.sync_workload, Trait.WHILE_HIBERNATED, blocks={Trait.DISRUPTIVE, Trait.REPORTS_PROGRESS}),
     Rule(revert.revert_rejected_rollout),
     Rule(workload.sync_supporting_objects, Trait.STARTS_NO_POD | Trait.WHILE_HIBERNATED),
@@ -217,11 +210,8 @@ SYNC_RULES = (
         },
     ),
     Rule(reload.refresh_certificates, Trait.STARTS_NO_POD),
-)
-
-#: Restores fault tolerance before any planned disruption. Before clients get access, the users and roles are applied,
-#: and any member with another cluster's data is excluded from the client Service.
-CONVERGE_RULES = (
+    # --- Converge. Restores fault tolerance before any planned disruption. Before clients get access, the users and
+    # roles are applied, and any member with another cluster's data is excluded from the client Service.
     Rule(replacement.reschedule_initial_members),
     # Another pod or member would be bound to the same unavailable node.
     Rule(
@@ -255,10 +245,7 @@ CONVERGE_RULES = (
     ),
     Rule(claims.record_members_on_volumes),
     Rule(replacement.clear_abandoned_marks),
-)
-
-#: Restarts wait for pending promotions, and the next stage of a CA rotation waits for the restarts.
-ROLLOUT_RULES = (
+    # --- Rollout. Restarts wait for pending promotions, and the next stage of a CA rotation waits for the restarts.
     Rule(rollout.restart_next_member, Trait.DISRUPTIVE, blocks={Trait.REPORTS_PROGRESS}),
     Rule(rollout.pad_raft_log),
     Rule(downgrade.enable_downgrade, Trait.DISRUPTIVE, blocks={Trait.REPORTS_PROGRESS}),
@@ -266,10 +253,7 @@ ROLLOUT_RULES = (
     Rule(ca_rotation.rotate_cas, Trait.DISRUPTIVE, blocks={Trait.REPORTS_PROGRESS}),
     Rule(reload.restart_member_with_stale_client_ca),
     Rule(workload.retry_pod_creation),
-)
-
-#: Volume expansion, cleanup and restore staging are slow, and must not delay healing.
-STORAGE_RULES = (
+    # --- Storage. Volume expansion, cleanup and restore staging are slow, and must not delay healing.
     Rule(expansion.restart_members_on_expanded_volumes),
     Rule(
         expansion.expand_volumes, Trait.STARTS_NO_POD, blocks={expansion.recreate_stateful_set, Trait.REPORTS_PROGRESS}
@@ -293,10 +277,8 @@ STORAGE_RULES = (
         blocks={staging.stage_restore, staging.wait_for_restore, Trait.REPORTS_PROGRESS},
         operation=OperationName.RESTORE,
     ),
-)
-
-#: etcd does not depend on the proxy or on client Secrets. The finalizer is added before the first Secret copy.
-ACCESS_RULES = (
+    # --- Access. etcd does not depend on the proxy or on client Secrets. The finalizer is added before the first Secret
+    # copy.
     Rule(proxy.sync_proxy, Trait.WHILE_HIBERNATED),
     Rule(proxy.remove_proxy, Trait.WHILE_HIBERNATED),
     Rule(proxy.sync_member_services, Trait.WHILE_HIBERNATED),
@@ -306,13 +288,10 @@ ACCESS_RULES = (
     Rule(client_secrets.sync_secret_copies, Trait.STARTS_NO_POD | Trait.WHILE_HIBERNATED),
     Rule(client_secrets.remove_copies_finalizer, Trait.STARTS_NO_POD | Trait.WHILE_HIBERNATED),
     Rule(metadata.sync_object_metadata, Trait.WHILE_HIBERNATED),
-)
-
-#: Hibernation follows all rules that update the stored state, because those rules need running members.
-HIBERNATION_RULES = (Rule(hibernation.hibernate, Trait.DISRUPTIVE),)
-
-#: Reports what the cluster is waiting for. Defragmentation is here because any other change takes precedence.
-WAIT_RULES = (
+    # --- Hibernation. It follows all rules that update the stored state, because those rules need running members.
+    Rule(hibernation.hibernate, Trait.DISRUPTIVE),
+    # --- Wait. Reports what the cluster is waiting for. Defragmentation is here because any other change takes
+    # precedence.
     Rule(
         staging.wait_for_restore,
         Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS | Trait.AFTER_RESUME,
@@ -328,20 +307,6 @@ WAIT_RULES = (
     Rule(workload.wait_for_blocker, Trait.WHILE_HIBERNATED),
 )
 
-RULES = (
-    *PREFLIGHT_RULES,
-    *OFFLINE_RULES,
-    *BOOTSTRAP_RULES,
-    *MEMBERSHIP_RULES,
-    *SYNC_RULES,
-    *CONVERGE_RULES,
-    *ROLLOUT_RULES,
-    *STORAGE_RULES,
-    *ACCESS_RULES,
-    *HIBERNATION_RULES,
-    *WAIT_RULES,
-)
-
 
 @dataclass(frozen=True, slots=True)
 class Decision:
@@ -349,11 +314,6 @@ class Decision:
 
     plan: Plan
     obsolete: frozenset[Write]
-
-
-def plan(state: ClusterState) -> Plan:
-    """Return the next steps for a cluster without rejected writes."""
-    return decide(state, {}).plan
 
 
 def decide(state: ClusterState, rejections: Rejections) -> Decision:
@@ -400,7 +360,7 @@ def _skipped_rules(state: ClusterState, *, is_status_rejected: bool) -> set[Rule
     elif state.is_active(OperationName.HIBERNATION):
         skipped.update(rule for rule in RULES if Trait.AFTER_RESUME in rule.traits)
     if requests.members_await_issuer(state):
-        later = RULES[RULES.index(BOOTSTRAP_RULES[-1]) + 1 :]
+        later = RULES[[rule.run for rule in RULES].index(requests.sync_certificate_requests) + 1 :]
         skipped.update(_needing_pods(state, [rule for rule in later if rule.run is not requests.wait_for_certificates]))
     return skipped
 

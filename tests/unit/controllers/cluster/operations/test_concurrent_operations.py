@@ -15,7 +15,6 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     RemoveMember,
     Step,
 )
-from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.operations.storage.expansion import describe_expansion_problem
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
@@ -37,7 +36,7 @@ from support.builders import (
     without,
 )
 from support.lists import without_member
-from support.plans import apply_plans
+from support.plans import apply_plans, plan
 from support.records import edited_record, record_fields
 from support.status import degraded_condition
 from unit.controllers.cluster.operations import test_rollout as restart

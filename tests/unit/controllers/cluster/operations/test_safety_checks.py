@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from etcd_operator.controllers.cluster.operations.common.steps import AddMember, Apply, Delete, MoveLeader, RemoveMember
-from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.model import Member
 from etcd_operator.core.kube import names as n
@@ -32,7 +31,7 @@ from support.builders import (
     without_status,
 )
 from support.lists import reported_member_list, with_learners, with_member_list, without_member
-from support.plans import apply_plans, only_step, plan_for
+from support.plans import apply_plans, only_step, plan, plan_for
 from support.records import record_fields
 from unit.controllers.cluster.operations.test_rollout import (
     BAD_FILE,

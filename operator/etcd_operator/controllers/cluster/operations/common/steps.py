@@ -442,18 +442,12 @@ class Plan(base.Plan):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Outcome:
-    """The result of a reconcile.
-
-    Attributes:
-        error: The problem that prevented executing the plan or completing the observation.
-        unrelated_rejection: A rejected write that this plan does not depend on.
-    """
+    """The plan of a reconcile, and the summary of the writes that are rejected."""
 
     plan: Plan
-    error: Problem | None = None
-    unrelated_rejection: Problem | None = None
+    rejection: Problem | None = None
 
     @property
-    def rejection(self) -> Problem | None:
-        """The rejected write, whether or not other work continues."""
-        return self.error or self.unrelated_rejection
+    def error(self) -> Problem | None:
+        """The rejection, unless other work continues."""
+        return None if self.plan.steps or self.plan.waiting else self.rejection

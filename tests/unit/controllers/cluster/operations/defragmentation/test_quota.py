@@ -12,11 +12,10 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Plan,
 )
 from etcd_operator.controllers.cluster.operations.defragmentation.runs import Defragment
-from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.state.observation import Observation, RequestResult
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from support.builders import answer, down, make_applied, make_state, observation
-from support.plans import only_step, plan_for
+from support.plans import only_step, plan, plan_for
 from support.status import (
     available_condition,
     degraded_condition,

@@ -14,7 +14,6 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     MoveLeader,
     RemoveMember,
 )
-from etcd_operator.controllers.cluster.operations.order import plan
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -43,7 +42,7 @@ from support.builders import (
     with_spec,
     without,
 )
-from support.plans import only_step, plan_for
+from support.plans import only_step, plan, plan_for
 from support.status import available_condition, progressing_condition, status_for, with_reported_status
 
 MEMORY = {"medium": "Memory", "size": "512Mi"}
