@@ -8,13 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from devtools import feed
-from e2e.framework.cluster import (
-    SMALL_RESOURCES,
-    Cluster,
-    Etcd,
-    Manifest,
-    suspend_operator,
-)
+from e2e.framework.cluster import SMALL_RESOURCES, Cluster, Etcd, Manifest, suspend_operator
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow

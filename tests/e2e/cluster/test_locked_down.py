@@ -7,14 +7,7 @@ import pytest
 
 from e2e.framework.backups import apply_backup, restore, wait_backup_state, wait_restore_state
 from e2e.framework.cluster import Etcd, Manifest, is_true
-from e2e.framework.locked_down import (
-    ALLOWED_RESOURCES,
-    LABEL_ERROR,
-    REQUIRED_LABELS,
-    TOLERATION,
-    UID_ERROR,
-    lock_down,
-)
+from e2e.framework.locked_down import ALLOWED_RESOURCES, LABEL_ERROR, REQUIRED_LABELS, TOLERATION, UID_ERROR, lock_down
 from etcd_operator.core.kube.names import OLD_DATA
 from etcd_operator.core.kube.pod_security import restricted_container
 

@@ -7,14 +7,7 @@ from typing import Any
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import (
-    Etcd,
-    Manifest,
-    Writer,
-    addresses_in,
-    identity,
-    kill_operator,
-)
+from e2e.framework.cluster import Etcd, Manifest, Writer, addresses_in, identity, kill_operator
 
 pytestmark = pytest.mark.slow
 

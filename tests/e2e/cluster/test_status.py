@@ -5,11 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from devtools import environment, kube
-from e2e.framework.cluster import (
-    Etcd,
-    condition_of,
-    reports_unhealthy,
-)
+from e2e.framework.cluster import Etcd, condition_of, reports_unhealthy
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow

@@ -6,15 +6,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from devtools import environment, kube
-from e2e.framework.cluster import (
-    OPERATOR,
-    OPERATOR_PODS,
-    Cluster,
-    Etcd,
-    Manifest,
-    condition_of,
-    reports_unhealthy,
-)
+from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Cluster, Etcd, Manifest, condition_of, reports_unhealthy
 from e2e.framework.members import member_on
 from e2e.framework.writers import run_writers
 from etcd_operator.core.etcd.model import KeyHash

@@ -6,13 +6,7 @@ from typing import Any
 
 import pytest
 
-from e2e.framework.cluster import (
-    Cluster,
-    Etcd,
-    KubectlError,
-    kill_operator,
-    suspend_operator,
-)
+from e2e.framework.cluster import Cluster, Etcd, KubectlError, kill_operator, suspend_operator
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes, list_directories
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION
 from etcd_operator.clients.etcd.client import EtcdClient

@@ -1,10 +1,6 @@
 """Helpers that scale and damage the members of EtcdCluster `a`, and check the result. They expect the key `kept`."""
 
-from e2e.framework.cluster import (
-    Etcd,
-    Manifest,
-    suspend_operator,
-)
+from e2e.framework.cluster import Etcd, Manifest, suspend_operator
 from localcluster.cluster import Cluster as LocalCluster
 
 MEMBER_STATE = "externaletcd.io/member-state"

@@ -12,12 +12,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import AgentStatus
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.store import BackupLocation
-from etcd_operator.controllers.backup.resources import (
-    build_lookup_job,
-    build_remove_job,
-    build_save_job,
-    job_settings,
-)
+from etcd_operator.controllers.backup.resources import build_lookup_job, build_remove_job, build_save_job, job_settings
 from etcd_operator.controllers.cluster.operations.common.volume_pod import build_cleanup_pod
 from etcd_operator.controllers.cluster.operations.recovery import recovery_pod
 from etcd_operator.controllers.cluster.operations.restore import staging_pod

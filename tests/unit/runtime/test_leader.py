@@ -7,12 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Conflict, Unavailable
-from etcd_operator.runtime.leader import (
-    RENEW_DEADLINE_FRACTION,
-    WRITE_DEADLINE_FRACTION,
-    LeaderElector,
-    LeaseLostError,
-)
+from etcd_operator.runtime.leader import RENEW_DEADLINE_FRACTION, WRITE_DEADLINE_FRACTION, LeaderElector, LeaseLostError
 from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
 
 LEASE_DURATION_SECONDS = 15.0

@@ -14,11 +14,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import StorageConfig, check_read_access, cluster_ids, compare_keyspaces
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
-from etcd_operator.core.apiserver.etcd_checks import (
-    check_data,
-    describe_endpoints,
-    unreachable_problem,
-)
+from etcd_operator.core.apiserver.etcd_checks import check_data, describe_endpoints, unreachable_problem
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import container, host_path
 from etcd_operator.core.apiserver.task import BOUND_BY, Cutover, Task

@@ -16,12 +16,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.agent.apiserver.etcd_reader import EtcdReader
 from etcd_operator.agent.apiserver.old_etcd import MigrationRecord, read_migration, write_migration
-from etcd_operator.agent.apiserver.preflight import (
-    RefusedError,
-    check_standby,
-    storage_config,
-    storage_config_with_tls,
-)
+from etcd_operator.agent.apiserver.preflight import RefusedError, check_standby, storage_config, storage_config_with_tls
 from etcd_operator.agent.apiserver.record import SAVED_MANIFEST_PATH
 from etcd_operator.agent.apiserver.switch import NodeState, Switch
 from etcd_operator.clients.etcd.keyspace import StorageConfig

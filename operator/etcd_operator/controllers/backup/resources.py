@@ -33,14 +33,7 @@ from etcd_operator.core.helper.settings import (
     recorded_settings,
     settings_digest,
 )
-from etcd_operator.core.kube.names import (
-    CLIENT_OF,
-    HELPER_FOR,
-    RESTORE_SOURCE,
-    SETTINGS_DIGEST,
-    Manifest,
-    Names,
-)
+from etcd_operator.core.kube.names import CLIENT_OF, HELPER_FOR, RESTORE_SOURCE, SETTINGS_DIGEST, Manifest, Names
 from etcd_operator.core.kube.pod_security import restricted_pod
 
 CONTAINER = "backup"

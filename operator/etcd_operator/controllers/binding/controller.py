@@ -15,13 +15,7 @@ from etcd_operator.controllers.binding.observe.drift import DriftHistory
 from etcd_operator.controllers.binding.observe.history import TemplateHistory
 from etcd_operator.controllers.binding.observe.leases import LeaseReader, LeaseWatch, ProcessKey
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.plan import (
-    deletion,
-    migration,
-    rules,
-    served_data,
-    stray_writes,
-)
+from etcd_operator.controllers.binding.plan import deletion, migration, rules, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.configuration import Missing, plan_configuration
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_object
 from etcd_operator.controllers.binding.state import client_config

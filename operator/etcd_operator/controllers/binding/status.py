@@ -22,11 +22,7 @@ from etcd_operator.controllers.binding.plan.messages import cluster_name, target
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
 from etcd_operator.controllers.binding.plan.rules import holds_reservation
 from etcd_operator.controllers.binding.plan.served_data import check_same_data
-from etcd_operator.controllers.binding.state.client_config import (
-    EtcdClientConfig,
-    was_applied,
-    workload_patch,
-)
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, was_applied, workload_patch
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason

@@ -4,9 +4,7 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus, RestoreSource
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.restore.state import (
-    Observation,
-)
+from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
 from etcd_operator.core.problem import Problem, sentences

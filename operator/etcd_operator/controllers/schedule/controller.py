@@ -14,9 +14,7 @@ from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.controllers.schedule.execute import ScheduleExecutor
 from etcd_operator.controllers.schedule.observe import observe
-from etcd_operator.controllers.schedule.plan.backups import (
-    parse_schedule_name,
-)
+from etcd_operator.controllers.schedule.plan.backups import parse_schedule_name
 from etcd_operator.controllers.schedule.plan.rules import delete_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.runs import requeue_delay, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation

@@ -20,11 +20,7 @@ from etcd_operator.controllers.binding.plan.steps import (
     DeleteAgentSecret,
     StartAgent,
 )
-from etcd_operator.controllers.binding.resources import (
-    AGENT_IMAGE_ANNOTATION,
-    CONTAINER,
-    agent_name,
-)
+from etcd_operator.controllers.binding.resources import AGENT_IMAGE_ANNOTATION, CONTAINER, agent_name
 from etcd_operator.controllers.binding.state.client_config import (
     BOUND_BY,
     CA_DIGEST_ANNOTATION,

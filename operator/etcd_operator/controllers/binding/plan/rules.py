@@ -14,10 +14,7 @@ from etcd_operator.controllers.binding.state.client_config import EtcdClientConf
 from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
-from etcd_operator.core.apiserver.etcd_checks import (
-    check_data,
-    unreachable_problem,
-)
+from etcd_operator.core.apiserver.etcd_checks import check_data, unreachable_problem
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, overlaps
 from etcd_operator.core.apiserver.reasons import Reason

@@ -3,11 +3,7 @@
 from datetime import datetime
 
 from etcd_operator.api.binding import InstanceStatus
-from etcd_operator.controllers.binding.state.client_config import (
-    CA_DIGEST_ANNOTATION,
-    EtcdClientConfig,
-    mounted_secret,
-)
+from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNOTATION, EtcdClientConfig, mounted_secret
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError

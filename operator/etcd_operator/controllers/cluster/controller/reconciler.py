@@ -35,10 +35,7 @@ from etcd_operator.controllers.cluster.controller.polling import (
     processes_digest,
     schedule_polls,
 )
-from etcd_operator.controllers.cluster.execute.executor import (
-    AcceptedMutations,
-    ClusterExecutor,
-)
+from etcd_operator.controllers.cluster.execute.executor import AcceptedMutations, ClusterExecutor
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.observe.objects import Inventory, PreviousRead

@@ -15,12 +15,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.client import ABSENT_VERSION, Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost, NotFound
-from etcd_operator.clients.kube.resources import (
-    PVCS,
-    PVS,
-    SECRETS,
-    resource_of,
-)
+from etcd_operator.clients.kube.resources import PVCS, PVS, SECRETS, resource_of
 from etcd_operator.controllers.cluster.execute.admission import run_check
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.operations.common import steps

@@ -16,10 +16,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
 from etcd_operator.controllers.cluster.state.clients import accepts_copies, copies_in_spec, has_copies_finalizer
-from etcd_operator.controllers.cluster.state.observation import (
-    NamespacedName,
-    ObservedClientSecrets,
-)
+from etcd_operator.controllers.cluster.state.observation import NamespacedName, ObservedClientSecrets
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLIENT_UID, Manifest, Names
 from etcd_operator.core.kube.views import KubeObject, Secret

@@ -11,13 +11,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.state.applied.access import is_operator_user
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation, copy_write
-from etcd_operator.core.kube.names import (
-    ACCEPTS_CLIENTS,
-    ACCEPTS_SEPARATOR,
-    CLIENT_COPIES_FINALIZER,
-    CLIENT_UID,
-    Names,
-)
+from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, ACCEPTS_SEPARATOR, CLIENT_COPIES_FINALIZER, CLIENT_UID, Names
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.problem import sentences

@@ -22,12 +22,7 @@ from etcd_operator.controllers.restore.plan.steps import (
     set_request,
     submit,
 )
-from etcd_operator.controllers.restore.state import (
-    Observation,
-    SafetySnapshot,
-    is_finished,
-    is_marked_finished,
-)
+from etcd_operator.controllers.restore.state import Observation, SafetySnapshot, is_finished, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import request_for, version_problem

@@ -2,9 +2,7 @@
 
 from etcd_operator.controllers.cluster.operations.common.steps import CancelDowngrade, EnableDowngrade, Plan
 from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
-from etcd_operator.controllers.cluster.operations.membership.changes import (
-    member_for_requests,
-)
+from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests
 from etcd_operator.controllers.cluster.state.applied.downgrade import has_downgraded_member, requested_downgrade
 from etcd_operator.controllers.cluster.state.applied.upgrade import is_storage_version_current
 from etcd_operator.controllers.cluster.state.cluster import ClusterState

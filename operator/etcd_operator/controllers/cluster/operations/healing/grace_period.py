@@ -16,9 +16,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.gates import Action, find_blocker
 from etcd_operator.controllers.cluster.operations.rollout.restart import is_unready_after_update
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import (
-    has_only_unready_sidecars,
-)
+from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES
 

@@ -14,15 +14,11 @@ Hibernation sends no request to etcd. For the members, it is the same as a resta
 from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.common.shutdown import (
-    record_applied_state,
-)
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, Need, OperationName, find_blocker
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
-from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
-    missing_data_reason,
-)
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import missing_data_reason
 from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import describe_lifting, migration_fences

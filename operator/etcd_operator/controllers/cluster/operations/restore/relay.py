@@ -11,11 +11,7 @@ from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod, find_relay_pod
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Step
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import RELAY_CONTAINER, relay_access, relay_pod
-from etcd_operator.controllers.cluster.operations.restore.volumes import (
-    StagingVolume,
-    next_retry_time,
-    staging_volumes,
-)
+from etcd_operator.controllers.cluster.operations.restore.volumes import StagingVolume, next_retry_time, staging_volumes
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_serving

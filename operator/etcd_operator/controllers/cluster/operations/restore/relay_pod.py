@@ -11,11 +11,7 @@ from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.cluster.operations.common.volume_pod import helper_metadata
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access
-from etcd_operator.core.helper.pod import (
-    Purpose,
-    agent_container,
-    helper_pod,
-)
+from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings
 from etcd_operator.core.kube.names import Manifest

@@ -22,9 +22,7 @@ from etcd_operator.controllers.cluster.operations.common.revisions import highes
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_restore
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Plan, Step
 from etcd_operator.controllers.cluster.operations.restore.cutover import fail_if_forbidden, verify_restored_data
-from etcd_operator.controllers.cluster.operations.restore.relay import (
-    describe_relay_problem,
-)
+from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.operations.restore.request import (
     describe_missing_backup,
     describe_unconfirmed_fence,
@@ -33,9 +31,7 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
     restore_request_problem,
 )
 from etcd_operator.controllers.cluster.operations.restore.sources import DataSource, source_of
-from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
-    StagingTarget,
-)
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import StagingTarget
 from etcd_operator.controllers.cluster.operations.restore.volumes import (
     DownloadedBackup,
     StagingVolume,

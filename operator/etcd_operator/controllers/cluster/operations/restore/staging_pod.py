@@ -24,11 +24,7 @@ from etcd_operator.controllers.cluster.resources.records import LastRestore, Pen
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import StoreAccess
 from etcd_operator.core.etcd.config import etcd_command
-from etcd_operator.core.helper.pod import (
-    Purpose,
-    helper_pod,
-    loopback_tls,
-)
+from etcd_operator.core.helper.pod import Purpose, helper_pod, loopback_tls
 from etcd_operator.core.helper.protocol import STAGING_SUFFIX
 from etcd_operator.core.kube.names import Manifest
 
