@@ -537,5 +537,7 @@ def test_node_deletion_is_not_suggested_during_the_grace_period() -> None:
 
 def test_summary_of_a_blocked_recovery_gives_the_cause() -> None:
     rejection = Problem(reason="Forbidden", message="Cannot apply Pod a-0-recovery: exceeded quota.")
-    ready = ready_condition(make_state(recovery_in_state("ForcingNewCluster")), Outcome(plan=Plan(),
-    rejection=rejection)) assert ready.message == f"The quorum recovery is blocked. {rejection.message}"
+    ready = ready_condition(
+        make_state(recovery_in_state("ForcingNewCluster")), Outcome(plan=Plan(), rejection=rejection)
+    )
+    assert ready.message == f"The quorum recovery is blocked. {rejection.message}"
