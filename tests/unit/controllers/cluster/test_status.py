@@ -61,7 +61,7 @@ QUOTA = Quantity("2Gi")
 
 
 def outcome(observed: Observation, error: Problem | None = None) -> Outcome:
-    return Outcome(plan=plan(make_state(observed)), error=error)
+    return Outcome(plan=plan(make_state(observed)), rejection=error)
 
 
 def serialized_status(observed: Observation) -> dict[str, Any]:
