@@ -164,7 +164,9 @@ class ContainerStatus:
     @property
     def is_stuck(self) -> bool:
         """Whether the container waits because of a problem, such as a missing image or a crash loop."""
-        return self.waiting is not None and self.waiting.reason not in ("", "ContainerCreating", "PodInitializing")
+        if self.waiting is None or self.waiting.reason in ("ContainerCreating", "PodInitializing"):
+            return False
+        return bool(self.waiting.reason or self.waiting.message)
 
 
 class Pod(KubeObject):
