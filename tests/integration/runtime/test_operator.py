@@ -13,7 +13,7 @@ import pytest
 
 from etcd_operator import main
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS, ETCDRESTORES, LEASES, Resource
+from etcd_operator.clients.kube.resources import CONFIGMAPS, CRDS, ETCDCLUSTERS, ETCDRESTORES, LEASES
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.main import Operator, StartError
 from etcd_operator.runtime.controller import Key
@@ -23,13 +23,6 @@ from integration.running_operator import Run, etcd_cluster, has_members, run
 from integration.support import MakeUser, until
 from integration.toy_operator import ToyController, config_map
 
-CRDS = Resource(
-    group="apiextensions.k8s.io",
-    version="v1",
-    plural="customresourcedefinitions",
-    kind="CustomResourceDefinition",
-    namespaced=False,
-)
 __all__ = ["run"]  # a fixture
 
 OPERATOR_RULES = [

@@ -65,6 +65,13 @@ REPLICASETS = Resource(group="apps", version="v1", plural="replicasets", kind="R
 CONTROLLERREVISIONS = Resource(group="apps", version="v1", plural="controllerrevisions", kind="ControllerRevision")
 JOBS = Resource(group="batch", version="v1", plural="jobs", kind="Job")
 STATEFULSETS = Resource(group="apps", version="v1", plural="statefulsets", kind="StatefulSet")
+CRDS = Resource(
+    group="apiextensions.k8s.io",
+    version="v1",
+    plural="customresourcedefinitions",
+    kind="CustomResourceDefinition",
+    namespaced=False,
+)
 #: Exists only if cert-manager is installed, so it is not watched.
 CERTIFICATEREQUESTS = Resource(
     group="cert-manager.io", version="v1", plural="certificaterequests", kind="CertificateRequest"
