@@ -5,9 +5,10 @@
 
 import re
 from collections.abc import Mapping
-from typing import Any, ClassVar, Protocol
+from typing import Any
 
 from etcd_operator.api.base import GROUP, VERSION, Column, KindInfo
+from etcd_operator.api.resource import CustomResource
 
 Schema = dict[str, Any]
 
@@ -20,16 +21,7 @@ _PRESERVE_UNKNOWN_FIELDS = "x-kubernetes-preserve-unknown-fields"
 _VALIDATIONS = "x-kubernetes-validations"
 
 
-class Kind(Protocol):
-    """The top-level model of a custom resource."""
-
-    info: ClassVar[KindInfo]
-
-    @classmethod
-    def model_json_schema(cls) -> Schema: ...
-
-
-def crd(kind: type[Kind]) -> Schema:
+def crd(kind: type[CustomResource]) -> Schema:
     """Return the CustomResourceDefinition for `kind`, with a single served and stored version."""
     info = kind.info
     return {
@@ -79,7 +71,7 @@ def _subresources(info: KindInfo) -> Schema:
     return {"status": {}, "scale": scale}
 
 
-def object_schema(kind: type[Kind]) -> Schema:
+def object_schema(kind: type[CustomResource]) -> Schema:
     """Return the structural schema of a resource. The API server defines apiVersion, kind and metadata itself."""
     raw = kind.model_json_schema()
     defs = raw.get("$defs", {})

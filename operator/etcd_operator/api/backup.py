@@ -6,17 +6,13 @@ from pydantic import Field
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
-    API_VERSION,
     ATOMIC,
-    BY_TYPE,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
     ApiModel,
     Column,
-    Condition,
     KindInfo,
     LocalObjectReference,
-    ObjectMeta,
     Rule,
     Time,
 )
@@ -25,7 +21,7 @@ from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
-from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.api.units import Quantity
 
@@ -94,13 +90,9 @@ class KeyAgesStatus(ApiModel):
     """Whether the other fields describe a sample, because more than 4,096 keys had no lease."""
 
 
-class EtcdBackupStatus(ApiModel):
+class EtcdBackupStatus(ResourceStatus):
     """Observed state of the backup."""
 
-    observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Pending", "Running", "Completed", "Failed"] | None = None
     """Phase of the backup. Only a Completed backup can be restored. It changes to Failed if a restore finds that the
     stored data is damaged. Failed is final.
@@ -146,7 +138,7 @@ class EtcdBackupStatus(ApiModel):
     """Time when the snapshot started."""
     completed_at: Time | None = None
     """Time when the backup completed."""
-    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Conditions = ()
     """Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete, and the message gives
     the cause and says what was retained. Ready: it is Complete, this object took the snapshot, and status.warning
     is not Corrupt. A recreated EtcdBackup that found its stored backup is Complete and can be restored, but not Ready.
@@ -154,7 +146,7 @@ class EtcdBackupStatus(ApiModel):
     """
 
 
-class EtcdBackup(ApiModel):
+class EtcdBackup(CustomResource):
     """EtcdBackup takes one snapshot of an EtcdCluster and saves it to object storage or a volume."""
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -175,9 +167,7 @@ class EtcdBackup(ApiModel):
         ),
     )
 
-    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
     kind: Literal["EtcdBackup"] = "EtcdBackup"
-    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdBackupSpec
     """Desired state of the backup."""
     status: EtcdBackupStatus = Field(default_factory=EtcdBackupStatus)

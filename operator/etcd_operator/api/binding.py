@@ -6,25 +6,21 @@ from pydantic import ConfigDict, Field, ValidationError, WithJsonSchema
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
-    API_VERSION,
     ATOMIC,
     BY_NAME,
-    BY_TYPE,
     GROUP,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
     ApiModel,
     Column,
-    Condition,
     KindInfo,
-    ObjectMeta,
     Rule,
     Time,
 )
-from etcd_operator.api.cel import exactly_one_of, immutable, is_duration
+from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
-from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.units import Duration
 
 _NAME = Field(min_length=1, max_length=253)
@@ -73,12 +69,6 @@ _NODE_SELECTOR_SCHEMA = {
 }
 
 
-_READY_TIMEOUT_RULE = Rule(
-    f"{is_duration('self')} && duration(self) >= duration('30s') && duration(self) <= duration('1h')",
-    "must be a duration between 30s and 1h, such as 3m",
-)
-
-
 class KubeadmTarget(ApiModel):
     """A kubeadm control plane. A short-lived pod on each node edits the kube-apiserver static pod manifest."""
 
@@ -90,7 +80,7 @@ class KubeadmTarget(ApiModel):
         default_factory=lambda: {"node-role.kubernetes.io/control-plane": ""}
     )
     """Labels that select the nodes that run kube-apiserver."""
-    ready_timeout: Annotated[Duration, _READY_TIMEOUT_RULE] = Duration("3m")
+    ready_timeout: Annotated[Duration, duration_between("30s", "1h", "3m")] = Duration("3m")
     """Timeout for an API server to become ready. If it expires, the node's previous manifest is restored."""
 
 
@@ -290,13 +280,9 @@ class BindingMigrationStatus(ApiModel):
     """The control plane nodes, as last observed."""
 
 
-class ApiServerBindingStatus(ApiModel):
+class ApiServerBindingStatus(ResourceStatus):
     """Observed state of the binding."""
 
-    observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
     target: ShortText | None = None
     """Short name of the target, such as deployment/kube-apiserver."""
     phase: BindingPhase | None = None
@@ -336,7 +322,7 @@ class ApiServerBindingStatus(ApiModel):
     """Present while an EtcdMigration controls the binding. The API servers then change only at its cutover."""
     stacked_etcd: Literal["Retired"] | None = None
     """Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on every node."""
-    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Conditions = ()
     """Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if
     a problem blocks further updates. Degraded: a problem needs attention.
 
@@ -346,7 +332,7 @@ class ApiServerBindingStatus(ApiModel):
     """
 
 
-class ApiServerBinding(ApiModel):
+class ApiServerBinding(CustomResource):
     """ApiServerBinding configures a kube-apiserver to use an EtcdCluster and keeps --etcd-servers up to date."""
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -369,9 +355,7 @@ class ApiServerBinding(ApiModel):
         ),
     )
 
-    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
     kind: Literal["ApiServerBinding"] = "ApiServerBinding"
-    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: ApiServerBindingSpec
     """Desired state of the binding."""
     status: ApiServerBindingStatus = Field(default_factory=ApiServerBindingStatus)

@@ -49,6 +49,14 @@ def min_duration(minimum: str, example: str) -> Rule:
     )
 
 
+def duration_between(minimum: str, maximum: str, example: str) -> Rule:
+    """Return a rule that requires a duration from `minimum` to `maximum`."""
+    return Rule(
+        f"{is_duration('self')} && duration(self) >= duration('{minimum}') && duration(self) <= duration('{maximum}')",
+        f"must be a duration between {minimum} and {maximum}, such as {example}",
+    )
+
+
 def exactly_one_of(*fields: str) -> Rule:
     """Return a rule that requires exactly one of an object's `fields` to be set."""
     tests = ", ".join(f"has(self.{field})" for field in fields)

@@ -6,25 +6,21 @@ from pydantic import Field
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
-    API_VERSION,
     ATOMIC,
-    BY_TYPE,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
     ApiModel,
     Column,
-    Condition,
     KindInfo,
     LocalObjectReference,
-    ObjectMeta,
     Rule,
     Time,
 )
 from etcd_operator.api.binding import KeyPrefix, KubeadmTarget
-from etcd_operator.api.cel import immutable, is_duration
+from etcd_operator.api.cel import duration_between, immutable
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
-from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import HOST_PATTERN
 from etcd_operator.api.units import Duration, Quantity
 
@@ -61,10 +57,6 @@ _Endpoint = Annotated[
         "must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379",
     ),
 ]
-_FENCE_TIMEOUT_RULE = Rule(
-    f"{is_duration('self')} && duration(self) >= duration('30s') && duration(self) <= duration('24h')",
-    "must be a duration between 30s and 24h, such as 10m",
-)
 
 
 def _is_not_in(*phases: str) -> str:
@@ -132,7 +124,7 @@ class EtcdMigrationSpec(ApiModel):
 
     An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot cause an outage.
     """
-    fence_timeout: Annotated[Duration, _FENCE_TIMEOUT_RULE] = Duration("10m")
+    fence_timeout: Annotated[Duration, duration_between("30s", "24h", "10m")] = Duration("10m")
     """Maximum time from the phase Copying, which blocks writes to the source, to the phase Switching. When it expires,
     the operator aborts the cutover and the source accepts writes again. You can extend it during a cutover.
     """
@@ -219,13 +211,9 @@ class Verification(ApiModel):
 _Findings = Annotated[tuple[Finding, ...], Truncated(32), Field(json_schema_extra=ATOMIC)]
 
 
-class EtcdMigrationStatus(ApiModel):
+class EtcdMigrationStatus(ResourceStatus):
     """Observed state of the migration."""
 
-    observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
     phase: MigrationPhase | None = None
     """Phase of the migration.
 
@@ -269,14 +257,14 @@ class EtcdMigrationStatus(ApiModel):
     """Name of the ApiServerBinding for spec.kubeadm. It remains after a completed migration is deleted."""
     restore: ShortText | None = None
     """Name of the EtcdRestore that loads the snapshot into the target."""
-    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Conditions = ()
     """Conditions of the migration. Ready: the phase is Completed. PreflightPassed: the checks found no blocker.
     SourceFenced: the source rejected writes when it was last checked. Checks end once the target accepts writes.
     SourceFenced is Unknown while writes are being blocked or unblocked. Degraded: a problem needs attention.
     """
 
 
-class EtcdMigration(ApiModel):
+class EtcdMigration(CustomResource):
     """EtcdMigration moves the data of a running etcd cluster into an empty EtcdCluster.
 
     It only checks the source until you set spec.cutover to true. Deleting it during a cutover cancels the cutover,
@@ -328,9 +316,7 @@ class EtcdMigration(ApiModel):
         ),
     )
 
-    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
     kind: Literal["EtcdMigration"] = "EtcdMigration"
-    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdMigrationSpec
     """Desired state of the migration."""
     status: EtcdMigrationStatus = Field(default_factory=EtcdMigrationStatus)

@@ -7,24 +7,20 @@ from pydantic import BeforeValidator, Field, WithJsonSchema
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
-    API_VERSION,
-    BY_TYPE,
     MESSAGE_COLUMN,
     MIGRATION_UID,
     STATUS_COLUMN,
     ApiModel,
     Column,
-    Condition,
     KindInfo,
     LocalObjectReference,
-    ObjectMeta,
     Rule,
     Time,
 )
-from etcd_operator.api.cel import exactly_one_of, immutable, is_duration
+from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
 from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
-from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Duration, Quantity
 
@@ -41,11 +37,6 @@ FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
 DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT = Duration("30m"), Duration("24h")
-_TIMEOUT_RULE = Rule(
-    f"{is_duration('self')} && duration(self) >= duration('30s')"
-    f" && duration(self) <= duration('{MAX_RESTORE_TIMEOUT}')",
-    f"must be a duration between 30s and {MAX_RESTORE_TIMEOUT}, such as 1h",
-)
 
 #: Accepts any field except `bootstrap`. The API server validates the others when the EtcdCluster is created.
 _NEW_CLUSTER_SPEC_SCHEMA = {
@@ -128,7 +119,9 @@ class EtcdRestoreSpec(ApiModel):
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
-    timeout: Annotated[Duration, _TIMEOUT_RULE, _IMMUTABLE] = DEFAULT_RESTORE_TIMEOUT
+    timeout: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_TIMEOUT), "1h"), _IMMUTABLE] = (
+        DEFAULT_RESTORE_TIMEOUT
+    )
     """How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
     If the members have not switched to the requested data by then, the request fails and changes no data. The time
@@ -158,13 +151,9 @@ class RestoreSource(ApiModel):
     """Public keys that the backup is encrypted for, if it is known to be encrypted."""
 
 
-class EtcdRestoreStatus(ApiModel):
+class EtcdRestoreStatus(ResourceStatus):
     """Observed state of the restore."""
 
-    observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
     phase: (
         Literal[
             "Pending",
@@ -213,14 +202,14 @@ class EtcdRestoreStatus(ApiModel):
     """Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous data. Skipped: this object
     was recreated with that field set.
     """
-    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Conditions = ()
     """Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
     Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False if Skipped.
     """
 
 
-class EtcdRestore(ApiModel):
+class EtcdRestore(CustomResource):
     """EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
 
     Deleting it before the members switch to the restored data cancels the restore. After that point, the restore
@@ -260,9 +249,7 @@ class EtcdRestore(ApiModel):
         ),
     )
 
-    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
     kind: Literal["EtcdRestore"] = "EtcdRestore"
-    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdRestoreSpec
     """Desired state of the restore."""
     status: EtcdRestoreStatus = Field(default_factory=EtcdRestoreStatus)

@@ -6,17 +6,13 @@ from pydantic import Field
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
-    API_VERSION,
     ATOMIC,
-    BY_TYPE,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
     ApiModel,
     Column,
-    Condition,
     KindInfo,
     LocalObjectReference,
-    ObjectMeta,
     Rule,
     Time,
 )
@@ -26,7 +22,7 @@ from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import PodTemplate, UserPodTemplate
-from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
 
@@ -127,13 +123,9 @@ class BackupSummary(ApiModel):
     """etcd's cluster ID in hexadecimal."""
 
 
-class EtcdBackupScheduleStatus(ApiModel):
+class EtcdBackupScheduleStatus(ResourceStatus):
     """Observed state of the backup schedule."""
 
-    observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, a backup is
     overdue, or retention is paused. Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: a field of
@@ -153,13 +145,13 @@ class EtcdBackupScheduleStatus(ApiModel):
     """
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
-    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Conditions = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
     problem needs attention. Ready: the phase is Active or Suspended, even if no backup exists yet.
     """
 
 
-class EtcdBackupSchedule(ApiModel):
+class EtcdBackupSchedule(CustomResource):
     """EtcdBackupSchedule backs up an EtcdCluster periodically.
 
     Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does not delete
@@ -189,9 +181,7 @@ class EtcdBackupSchedule(ApiModel):
         ),
     )
 
-    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
     kind: Literal["EtcdBackupSchedule"] = "EtcdBackupSchedule"
-    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdBackupScheduleSpec
     """Desired state of the backup schedule."""
     status: EtcdBackupScheduleStatus = Field(default_factory=EtcdBackupScheduleStatus)

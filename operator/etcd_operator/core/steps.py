@@ -7,9 +7,9 @@ before or after it. A controller defines the steps that only it needs as further
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal, Protocol
+from typing import Literal
 
-from etcd_operator.api.base import ObjectMeta
+from etcd_operator.api.resource import CustomResource
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
@@ -128,16 +128,6 @@ class Delete(ObjectStep):
 def describe_object(manifest: Manifest) -> str:
     """Return the kind and name, such as "Pod a-0"."""
     return f"{manifest['kind']} {manifest['metadata']['name']}"
-
-
-class CustomResource(Protocol):
-    """One of the operator's resources, as it was observed."""
-
-    @property
-    def kind(self) -> str: ...
-
-    @property
-    def metadata(self) -> ObjectMeta: ...
 
 
 def update_metadata(

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 import prometheus_client as prometheus
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from etcd_operator.api.shards import DEFAULT_SHARD
+from etcd_operator.api.resource import DEFAULT_SHARD
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key

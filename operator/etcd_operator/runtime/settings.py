@@ -12,7 +12,7 @@ from typing import Annotated, Literal
 from pydantic import BeforeValidator, Field, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from etcd_operator.api.shards import DEFAULT_SHARD, ShardName
+from etcd_operator.api.resource import DEFAULT_SHARD, ShardName
 from etcd_operator.core.kube.shards import Shard
 from etcd_operator.core.networks import Network
 

@@ -10,8 +10,8 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.resource import DEFAULT_SHARD
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.api.shards import DEFAULT_SHARD
 from etcd_operator.core.kube.conditions import as_json, find_condition
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, OPERATOR_SHARD_LABEL, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload

@@ -5,17 +5,14 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import Field, WithJsonSchema
 
 from etcd_operator.api.base import CIDR, SET, ApiModel, Rule
-from etcd_operator.api.cel import is_duration
+from etcd_operator.api.cel import duration_between
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.limits import string_map_schema
 from etcd_operator.api.pods import IMAGE_PATTERN, PodTemplate, UserPodTemplate
 from etcd_operator.api.units import Duration
 
 #: HAProxy fails to start with a timeout above 2^31 ms.
-_TIMEOUT_RULE = Rule(
-    f"{is_duration('self')} && duration(self) >= duration('100ms') && duration(self) <= duration('596h')",
-    "must be a duration between 100ms and 596h, such as 30m",
-)
+_TIMEOUT_RULE = duration_between("100ms", "596h", "30m")
 
 
 class ProxyTimeouts(ApiModel):

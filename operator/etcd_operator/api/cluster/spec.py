@@ -7,7 +7,6 @@ from pydantic import Field
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
-    API_VERSION,
     BY_NAME,
     MESSAGE_COLUMN,
     STATUS_COLUMN,
@@ -15,7 +14,6 @@ from etcd_operator.api.base import (
     Column,
     KindInfo,
     LocalObjectReference,
-    ObjectMeta,
     Rule,
 )
 from etcd_operator.api.cel import at_least, immutable, when_quantities
@@ -30,6 +28,7 @@ from etcd_operator.api.cluster.restore import BootstrapSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.cluster.tls import TLSSpec
 from etcd_operator.api.pods import IMAGE_PATTERN, HelperSpec, PodTemplate, UserPodTemplate
+from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.units import Quantity
 
 #: The latest etcd version that this release was tested with.
@@ -280,7 +279,7 @@ class EtcdClusterSpec(ApiModel):
         return self.members > 1 if automatic is None else automatic
 
 
-class EtcdCluster(ApiModel):
+class EtcdCluster(CustomResource):
     """EtcdCluster is an etcd cluster that the operator creates, secures with TLS and keeps healthy.
 
     A minimal example:
@@ -391,9 +390,7 @@ class EtcdCluster(ApiModel):
         ),
     )
 
-    api_version: Literal["externaletcd.io/v1alpha1"] = API_VERSION
     kind: Literal["EtcdCluster"] = "EtcdCluster"
-    metadata: ObjectMeta = Field(default_factory=ObjectMeta)
     spec: EtcdClusterSpec = Field(default_factory=EtcdClusterSpec)
     """Desired state of the etcd cluster."""
     status: EtcdClusterStatus = Field(default_factory=EtcdClusterStatus)

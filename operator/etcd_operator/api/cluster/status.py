@@ -4,14 +4,14 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from etcd_operator.api.base import ATOMIC, BY_NAME, BY_TYPE, ApiModel, Condition, Time
+from etcd_operator.api.base import ATOMIC, BY_NAME, ApiModel, Time
 from etcd_operator.api.cluster.access import AccessControlStatus, PrefixOwner
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoveryStatus
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.api.limits import LongText, ShortText, Truncated
-from etcd_operator.api.shards import ShardStatus
+from etcd_operator.api.resource import Conditions, ResourceStatus
 from etcd_operator.api.units import Quantity
 
 #: The status is updated when the largest database file has changed by this fraction of the quota.
@@ -164,13 +164,9 @@ class AgentStatus(ApiModel):
     """Names of the pull secrets that the operator adds to helper pods."""
 
 
-class EtcdClusterStatus(ApiModel):
+class EtcdClusterStatus(ResourceStatus):
     """Observed state of the etcd cluster."""
 
-    observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
     ready_members: int | None = None
     """Number of members that respond and participate in the cluster."""
     selector: ShortText | None = None
@@ -248,7 +244,7 @@ class EtcdClusterStatus(ApiModel):
     ID.REVISION/source: a backup of that cluster was restored. The list is also stored on the members'
     PersistentVolumeClaims.
     """
-    conditions: Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)] = ()
+    conditions: Conditions = ()
     """Conditions of the cluster.
 
     Ready: the cluster is healthy, the spec is applied, and the client Secret and Service can be used.

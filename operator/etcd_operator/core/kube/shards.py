@@ -19,7 +19,7 @@ from pydantic import ConfigDict, model_validator
 
 from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.access import LabelRequirement, LabelSelector
-from etcd_operator.api.shards import DEFAULT_SHARD, ShardName
+from etcd_operator.api.resource import DEFAULT_SHARD, ShardName
 from etcd_operator.core.kube.names import Manifest, binding_namespaces, cluster_of_binding
 
 
@@ -49,7 +49,7 @@ class Shard(ApiModel):
 
 @dataclass(frozen=True, slots=True)
 class ShardAssignment:
-    """The content of `status.shard`. See `api.shards.ShardStatus`."""
+    """The content of `status.shard`. See `api.resource.ShardStatus`."""
 
     shard: str
     state: Literal["Active", "Released", "Revoked"] = "Active"
