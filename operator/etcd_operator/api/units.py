@@ -2,6 +2,7 @@
 
 import math
 import re
+from datetime import timedelta
 from decimal import Decimal
 from functools import lru_cache, total_ordering
 from typing import Any, Final, Self
@@ -139,6 +140,9 @@ class Duration(_Measure):
 
     def total_seconds(self) -> float:
         return self.value / 1000
+
+    def as_timedelta(self) -> timedelta:
+        return timedelta(milliseconds=self.value)
 
     @staticmethod
     def _parse(text: str) -> int:

@@ -16,7 +16,7 @@ def _duration_or(keyword: str) -> AfterValidator:
 
 
 def _parse_period(text: str) -> timedelta | None:
-    return None if text in ("Never", "Forever") else timedelta(seconds=Duration(text).total_seconds())
+    return None if text in ("Never", "Forever") else Duration(text).as_timedelta()
 
 
 class HealingSpec(ApiModel):

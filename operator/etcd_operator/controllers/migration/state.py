@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from etcd_operator.api.base import MIGRATION_UID, Condition, ObjectMeta
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding
@@ -261,4 +261,4 @@ def deadline_of(migration: EtcdMigration, attempt: Attempt | None) -> datetime |
     """Return when `spec.fenceTimeout` expires, or None before the phase Copying."""
     if attempt is None or attempt.copy_started_at is None:
         return None
-    return attempt.copy_started_at + timedelta(seconds=migration.spec.fence_timeout.total_seconds())
+    return attempt.copy_started_at + migration.spec.fence_timeout.as_timedelta()

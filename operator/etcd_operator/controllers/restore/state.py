@@ -6,7 +6,7 @@ The request is the annotation with which an EtcdRestore asks the EtcdCluster to 
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Literal
 
 from etcd_operator.api.backup import EtcdBackup
@@ -118,7 +118,7 @@ class Observation:
         spec, metadata = self.restore.spec, self.restore.metadata
         if self.restore.is_for_migration:
             return None
-        timeout = timedelta(seconds=spec.timeout.total_seconds())
+        timeout = spec.timeout.as_timedelta()
         if not spec.rollback:
             return (metadata.creation_timestamp or self.at) + timeout
         requested_at = field_set_at(metadata, "spec", "rollback", now=self.at)

@@ -200,7 +200,7 @@ def uses_cluster(observed: Observation, node: ControlPlaneNode) -> bool:
 def readiness_timeout(observed: Observation) -> timedelta:
     target = observed.binding.spec.target.kubeadm
     assert target is not None
-    return timedelta(seconds=target.ready_timeout.total_seconds())
+    return target.ready_timeout.as_timedelta()
 
 
 def _next_step(observed: Observation, tasks: Mapping[str, Task], files: Mapping[str, bytes]) -> NodeStep | None:

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
+from datetime import datetime
 
 import structlog
 
@@ -275,7 +275,7 @@ def _issued_at(executor: ClusterExecutor) -> str:
 
 async def _issue_ca(executor: ClusterExecutor, step: steps.IssueCA) -> None:
     name, now = ca_secret_name(step.applied, step.side), _signing_time(executor)
-    lifetime = timedelta(seconds=step.applied.spec.tls.ca_duration.total_seconds())
+    lifetime = step.applied.spec.tls.ca_duration.as_timedelta()
     names = step.applied.names
     new_ca = generate_ca(ca_common_name(names, step.side), now, lifetime, namespace=names.namespace)
     if step.current_ca:
@@ -291,7 +291,7 @@ async def _issue_ca(executor: ClusterExecutor, step: steps.IssueCA) -> None:
 
 async def _issue_leaf(executor: ClusterExecutor, step: steps.IssueLeaf) -> None:
     request, now = step.request, _signing_time(executor)
-    lifetime = timedelta(seconds=step.applied.spec.tls.certificate_duration.total_seconds())
+    lifetime = step.applied.spec.tls.certificate_duration.as_timedelta()
     if step.previous:
         lifetime = min(lifetime, inspect(step.previous.cert_pem).not_after - now)
     leaf = issue(

@@ -5,7 +5,7 @@ status update, and condition messages must not contain the current time, size or
 """
 
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 from etcd_operator.api.cluster.reasons import Reason
@@ -282,7 +282,7 @@ def _certificates(state: ClusterState) -> tuple[CertificateStatus, ...]:
                 type="CA" if certificate.is_ca else "Leaf",
                 not_before=certificate.not_before,
                 not_after=certificate.not_after,
-                renewal_time=certificate.renewal_time(timedelta(seconds=renew_before.total_seconds())),
+                renewal_time=certificate.renewal_time(renew_before.as_timedelta()),
             )
         )
     return tuple(statuses)

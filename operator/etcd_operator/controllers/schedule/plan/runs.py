@@ -87,7 +87,7 @@ def too_old_at(observed: Observation, timetable: Timetable) -> datetime | None:
     times = [backup.created_at for backup in observed.good_backups if backup.created_at <= observed.at + MAX_CLOCK_SKEW]
     start = times[-1] if times else observed.schedule.metadata.creation_timestamp or observed.at
     if limit := observed.schedule.spec.max_backup_age:
-        return start + timedelta(seconds=limit.total_seconds())
+        return start + limit.as_timedelta()
     later_backups = [
         backup
         for backup in observed.backups

@@ -127,7 +127,7 @@ def ca_rotation_reason(state: ClusterState, side: Side) -> str | None:
     if issuance.pending_rotation(state.observed, state.applied, side):
         return "A rotation was requested."
     info, renew_before = inspect(current.signer.cert_pem), state.applied.spec.tls.ca_renew_before
-    renewal_time = info.renewal_time(timedelta(seconds=renew_before.total_seconds()))
+    renewal_time = info.renewal_time(renew_before.as_timedelta())
     return f"The CA expires at {info.not_after:%Y-%m-%d %H:%M} UTC." if state.observed.at >= renewal_time else None
 
 
@@ -192,7 +192,7 @@ def describe_stalled_rotation(state: ClusterState) -> str | None:
     ca_secret = observed.objects.secrets.get(state.applied.names.client_ca)
     phase_started_at = timestamp_or(annotations_of(ca_secret).get(n.ISSUED_AT), observed.at)
     timeout = state.applied.spec.tls.client.binding_timeout
-    if observed.at < phase_started_at + timedelta(seconds=timeout.total_seconds()):
+    if observed.at < phase_started_at + timeout.as_timedelta():
         return None
     return sentences(
         f"The client CA rotation has stalled for more than {timeout}, and the old CA is still trusted.",
@@ -273,7 +273,7 @@ def _client_deadline(state: ClusterState, side: Side) -> datetime | None:
     secrets = filter(None, _leaf_secrets(state, side)[1:])
     issue_times = [timestamp_or(annotations_of(live).get(n.ISSUED_AT), state.observed.at) for live in secrets]
     grace = state.applied.spec.tls.client.rotation_grace_period
-    return max(issue_times) + timedelta(seconds=grace.total_seconds()) if issue_times else None
+    return max(issue_times) + grace.as_timedelta() if issue_times else None
 
 
 def describe_ca_rotation(state: ClusterState) -> str | None:

@@ -11,7 +11,7 @@ issuer's answers. Peer and client traffic have separate CAs. `side` says which o
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, IssueLeaf, Step
@@ -352,7 +352,7 @@ def _replacement_reason(
         if signer.previous and not key_pair_problem(certificate, key, signer.previous):
             return f"Secret {request.secret} needs a certificate from the new {request.side} CA."
         return f"Secret {request.secret} is invalid: {problem}."
-    info, lifetime = inspect(certificate), timedelta(seconds=applied.spec.tls.certificate_duration.total_seconds())
+    info, lifetime = inspect(certificate), applied.spec.tls.certificate_duration.as_timedelta()
     # A certificate that is older than the operator's own is renewed. This renews all certificates after a rotation
     # request or a change of the issuer, even if the root CA stays the same.
     if isinstance(signer.signer, IssuerCA) and info.not_before < inspect(signer.signer.operator.cert_pem).not_before:
@@ -363,7 +363,7 @@ def _replacement_reason(
         common_name=request.common_name,
         desired_names={*request.dns_names, *request.ip_addresses},
         now=_latest_time(observed) if lasts_longer else earliest_time(observed),
-        renew_before=timedelta(seconds=applied.spec.tls.renew_before.total_seconds()),
+        renew_before=applied.spec.tls.renew_before.as_timedelta(),
         ca=signer.signer.cert_pem,
     )
     return f"The certificate in Secret {request.secret} {renewal}." if renewal else None

@@ -9,7 +9,6 @@ A side is `peer` (traffic between members) or `client`. Each side has its own CA
 
 import base64
 from dataclasses import dataclass, replace
-from datetime import timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.tls import IssuerReference
@@ -123,7 +122,7 @@ def read_ca_answer(observed: Observation, applied: AppliedCluster, request: Issu
 
 def is_renewal_due(observed: Observation, applied: AppliedCluster, ca: IssuerCA) -> bool:
     """Whether the operator's certificate or the issuer's CA is about to expire."""
-    renew_before = timedelta(seconds=applied.spec.tls.renew_before.total_seconds())
+    renew_before = applied.spec.tls.renew_before.as_timedelta()
     return earliest_time(observed) >= ca.renewal_time(renew_before)
 
 
@@ -244,7 +243,7 @@ def _certificate_problem(
         common_name=request.common_name,
         desired_names={*request.dns_names, *request.ip_addresses},
         now=earliest_time(observed),
-        renew_before=timedelta(seconds=applied.spec.tls.renew_before.total_seconds()),
+        renew_before=applied.spec.tls.renew_before.as_timedelta(),
         ca=ca_pem,
     )
     return f"The certificate {difference}. Check the issuer's CA and policy." if difference else None

@@ -1,6 +1,6 @@
 """Evaluates the maintenance window of `spec.defragmentation`."""
 
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from etcd_operator.api.cluster.defragmentation import MaintenanceWindow
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
@@ -20,7 +20,7 @@ def window_problems(spec: EtcdClusterSpec) -> list[str]:
 def opening_time(window: MaintenanceWindow, now: datetime) -> datetime | None:
     """Return when the current window opened, or else when the next one opens. An invalid window never opens."""
     try:
-        return _timetable(window).next(now - timedelta(seconds=window.duration.total_seconds()))
+        return _timetable(window).next(now - window.duration.as_timedelta())
     except InvalidScheduleError:
         return None
 
