@@ -5,6 +5,7 @@ Other packages receive individual methods as callbacks instead of importing this
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 
 import prometheus_client as prometheus
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -101,7 +102,14 @@ class Metrics:
 
     def watch_queue(self, kinds: Iterable[str], depth: Callable[[], Mapping[str, int]]) -> None:
         """Register a callback that provides the queue depth on each scrape."""
-        self.registry.register(_QueueDepthCollector(tuple(kinds), depth))
+        gauge = prometheus.Gauge(
+            f"{PREFIX}_queue_depth",
+            "Number of objects that are waiting for a worker.",
+            ["kind"],
+            registry=self.registry,
+        )
+        for kind in kinds:
+            gauge.labels(kind).set_function(partial(lambda name: depth().get(name, 0), kind))
 
     def watch_cache(self, cache: WatchCache) -> None:
         """Export the size and the state of the watch cache."""
@@ -128,18 +136,3 @@ class _CacheCollector(prometheus.registry.Collector):
         for kind, is_synced in self._cache.synced_kinds().items():
             synced.add_metric([kind], is_synced)
         yield synced
-
-
-class _QueueDepthCollector(prometheus.registry.Collector):
-    def __init__(self, kinds: tuple[str, ...], depth: Callable[[], Mapping[str, int]]) -> None:
-        self._kinds = kinds
-        self._depth = depth
-
-    def collect(self) -> Iterable[Metric]:
-        gauge = GaugeMetricFamily(
-            f"{PREFIX}_queue_depth", "Number of objects that are waiting for a worker.", labels=["kind"]
-        )
-        depth = self._depth()
-        for kind in self._kinds:
-            gauge.add_metric([kind], depth.get(kind, 0))
-        yield gauge
