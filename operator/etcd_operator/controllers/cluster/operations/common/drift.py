@@ -10,7 +10,9 @@ from etcd_operator.core.kube.compare import differences, with_hash
 from etcd_operator.core.problem import list_names
 
 
-def apply_steps(state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Manifest | None]) -> list[Step]:
+def apply_steps(
+    state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Manifest | None], reason: str = ""
+) -> list[Step]:
     """Return an Apply step for each desired object that is missing or has drifted. `None` entries are skipped."""
     steps: list[Step] = []
     for manifest in wanted:
@@ -21,7 +23,7 @@ def apply_steps(state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Man
         if not state.observed.is_applied(hashed, existing):
             subject = f"{manifest['kind']} {name}"
             change = f"Creating {subject}." if existing is None else _describe_changes(subject, hashed, existing.raw)
-            steps.append(Apply(manifest=hashed, absent=existing is None, reason=change))
+            steps.append(Apply(manifest=hashed, absent=existing is None, reason=reason or change))
     return steps
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta
 
+from etcd_operator.controllers.cluster.operations.common.drift import apply_steps
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Plan, Step
 from etcd_operator.controllers.cluster.operations.gates import Blocker
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
@@ -14,9 +15,6 @@ from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import ObjectsByName
-from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.views import Pod
 
 #: How long after the end of a pod's grace period a healthy node may take to remove it.
@@ -34,18 +32,11 @@ def record_restore(applied: AppliedCluster, restore: PendingRestore | None, reas
 
 
 def correct_config_map(state: ClusterState, reason: str) -> tuple[Step, ...]:
-    return _correct(state, config_map(state.applied), state.observed.objects.config_maps, reason)
+    return tuple(apply_steps(state, state.observed.objects.config_maps, [config_map(state.applied)], reason))
 
 
 def correct_stateful_set(state: ClusterState, reason: str) -> tuple[Step, ...]:
-    return _correct(state, stateful_set(state.applied), state.observed.objects.stateful_sets, reason)
-
-
-def _correct(state: ClusterState, manifest: n.Manifest, named: ObjectsByName, reason: str) -> tuple[Step, ...]:
-    wanted, live = with_hash(manifest), named.get(manifest["metadata"]["name"])
-    if state.observed.is_applied(wanted, live):
-        return ()
-    return (Apply(manifest=wanted, absent=live is None, reason=reason),)
+    return tuple(apply_steps(state, state.observed.objects.stateful_sets, [stateful_set(state.applied)], reason))
 
 
 def pods_using_member_volumes(state: ClusterState) -> list[Pod]:
