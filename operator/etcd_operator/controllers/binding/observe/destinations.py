@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 
 from etcd_operator.clients.dns import look_up_addresses
-from etcd_operator.clients.etcd.keyspace import parse_endpoint
+from etcd_operator.clients.etcd.keyspace import StorageConfig, parse_endpoint
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.lists import UNFINISHED_PODS
@@ -21,6 +21,8 @@ from etcd_operator.controllers.binding.state.destinations import (
     has_own_address,
     service_names,
 )
+from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import bracket_ipv6
 from etcd_operator.core.kube.names import Names, allows_bindings_from
@@ -136,3 +138,13 @@ class Destinations:
 
 def _selects_pods(service: KubeObject) -> bool:
     return bool(service.spec.get("selector")) and service.spec.get("type") != "ExternalName"
+
+
+def desired_storage(observed: Observation, resolved: Resolution) -> StorageConfig:
+    """Return how to reach the API server's keys in the EtcdCluster at the resolved addresses."""
+    return StorageConfig(
+        servers=tuple(resolved.addresses),
+        addresses=resolved.addresses,
+        tls=tls_identity(observed.client_secret_data),
+        prefix=observed.binding.spec.prefix,
+    )

@@ -5,13 +5,12 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.keyspace import StorageConfig, read_pages
-from etcd_operator.controllers.binding.observe.destinations import Destinations
+from etcd_operator.clients.etcd.keyspace import read_pages
+from etcd_operator.controllers.binding.observe.destinations import Destinations, desired_storage
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import LeaseEvidence, Observation
 from etcd_operator.core.apiserver.leases import lease_key_prefixes, lease_keys
-from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.kube.views import Pod
@@ -78,12 +77,7 @@ class LeaseReader:
     async def _read_revisions(self, observed: Observation, desired: EtcdClientConfig) -> tuple[int, dict[bytes, int]]:
         """Return etcd's revision, and the revision of each lease's last write. Raises `EtcdError`."""
         resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
-        storage = StorageConfig(
-            servers=tuple(resolved.addresses),
-            addresses=resolved.addresses,
-            tls=tls_identity(observed.client_secret_data),
-            prefix=observed.binding.spec.prefix,
-        )
+        storage = desired_storage(observed, resolved)
         failure = next(iter((resolved.refused | resolved.unavailable).values()), "")
         for endpoint in storage.endpoints:
             try:

@@ -24,7 +24,7 @@ from etcd_operator.clients.kube.resources import (
     Resource,
 )
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
-from etcd_operator.controllers.binding.observe.destinations import Destinations, Resolution
+from etcd_operator.controllers.binding.observe.destinations import Destinations, desired_storage
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
@@ -33,7 +33,6 @@ from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.apiserver.identity import client_secret_of
 from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
-from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.model import Comparison, TLSIdentity
 from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
@@ -96,7 +95,7 @@ class Observer:
     async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
         """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
         resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
-        errors = await keyspace.check_read_access(self._context.etcd, _desired_side(observed, resolved))
+        errors = await keyspace.check_read_access(self._context.etcd, desired_storage(observed, resolved))
         return {**errors, **resolved.unavailable, **resolved.refused}
 
     async def compare_data(self, observed: Observation, desired: EtcdClientConfig) -> Comparison:
@@ -120,7 +119,7 @@ class Observer:
         result = await keyspace.compare_keyspaces(
             self._context.etcd,
             current=current,
-            desired=_desired_side(observed, new),
+            desired=desired_storage(observed, new),
             timeout_seconds=COMPARISON_TIMEOUT_SECONDS,
         )
         return replace(result, servers=servers)
@@ -233,15 +232,6 @@ class Observer:
 
 class _UnreadableFileError(Exception):
     """A file of the API server's current etcd client certificate cannot be read."""
-
-
-def _desired_side(observed: Observation, resolved: Resolution) -> StorageConfig:
-    return StorageConfig(
-        servers=tuple(resolved.addresses),
-        addresses=resolved.addresses,
-        tls=tls_identity(observed.client_secret_data),
-        prefix=observed.binding.spec.prefix,
-    )
 
 
 def selector_query(selector: Manifest) -> str:
