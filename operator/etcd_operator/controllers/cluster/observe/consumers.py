@@ -1,4 +1,4 @@
-"""Finds the API servers and the backups that stopping all members would interrupt."""
+"""Finds the API servers and the backups that use a cluster. Stopping a member would interrupt them."""
 
 from collections.abc import Sequence
 
@@ -6,12 +6,14 @@ import structlog
 
 from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.errors import KubeError
-from etcd_operator.clients.kube.resources import ETCDBACKUPS
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, PODS
 from etcd_operator.controllers.cluster.observe.bindings import find_active_bindings
 from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.state.observation import ClusterConsumers
-from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.status import task_containers
+from etcd_operator.core.kube.names import CLIENT_OF, PURPOSE_LABEL, Manifest, Names
+from etcd_operator.core.kube.views import KubeObject, Pod
 
 log = structlog.get_logger(__name__)
 
@@ -36,3 +38,14 @@ async def read_consumers(
         log.warning("cluster.consumers_list_failed", error=str(error))
         return None
     return ClusterConsumers(bindings=bindings, backups=tuple(sorted(backups)))
+
+
+async def is_backup_running(cache: WatchCache, names: Names) -> bool:
+    """Whether the watch cache has a backup pod that is working. The result is False while the watch is broken.
+
+    A live read would not be conclusive either, because a backup can start at any time.
+    """
+    if not cache.is_synced(PODS, names.namespace):
+        return False
+    pods = await cache.list(PODS, names.namespace, labels={CLIENT_OF: names.name, PURPOSE_LABEL: Purpose.BACKUP_SAVE})
+    return any(container.running for pod in pods for container in task_containers(Pod(pod)))

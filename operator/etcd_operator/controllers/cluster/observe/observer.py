@@ -13,9 +13,8 @@ import structlog
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
-from etcd_operator.controllers.cluster.observe.backups import is_backup_running
 from etcd_operator.controllers.cluster.observe.ca_reservations import list_rival_reservations
-from etcd_operator.controllers.cluster.observe.consumers import read_consumers
+from etcd_operator.controllers.cluster.observe.consumers import is_backup_running, read_consumers
 from etcd_operator.controllers.cluster.observe.members import MemberObserver
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import Inventory, ObjectObserver, PreviousRead

@@ -39,7 +39,7 @@ from etcd_operator.controllers.cluster.operations.storage.operation import CLEAN
 from etcd_operator.controllers.cluster.operations.tls import ca_rotation, reload, requests
 from etcd_operator.controllers.cluster.operations.tls.issuance import has_usable_member_certificates
 from etcd_operator.controllers.cluster.operations.tls.operation import CA_ROTATION, CERTIFICATES
-from etcd_operator.controllers.cluster.operations.workload import helpers, metadata
+from etcd_operator.controllers.cluster.operations.workload import metadata
 from etcd_operator.controllers.cluster.operations.workload import rules as workload
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -139,7 +139,7 @@ PREFLIGHT_RULES = (
     Rule(workload.wait_for_leftovers),
     Rule(workload.halt_on_conflicting_records),
     Rule(workload.delete_superseded_objects, blocks={Trait.ANY}),
-    Rule(helpers.delete_outdated_helper_pods, Trait.USES_DATA_RECORDS),
+    Rule(workload.delete_outdated_helper_pods, Trait.USES_DATA_RECORDS),
     Rule(bootstrap_marker.mark_bootstrap_backup, blocks={Trait.ANY}),
 )
 

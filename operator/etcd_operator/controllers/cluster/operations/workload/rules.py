@@ -21,9 +21,11 @@ from etcd_operator.controllers.cluster.state.observation import ObjectsByName
 from etcd_operator.controllers.cluster.state.ownership import is_copy
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.proxies import should_route_through_proxy
-from etcd_operator.controllers.cluster.state.records.cluster import is_leftover, is_superseded, volume_records
+from etcd_operator.controllers.cluster.state.records.cluster import is_leftover, is_owned, is_superseded, volume_records
 from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.settings import has_outdated_settings, helper_settings
+from etcd_operator.core.helper.status import has_started
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.timestamps import timestamp, timestamp_or
@@ -109,6 +111,21 @@ def delete_superseded_objects(state: ClusterState) -> Plan | None:
             reason = "It predates the last restore or quorum recovery of the cluster's data, and will be recreated."
             return Plan.of(Delete.of(manifest, reason, propagation="Foreground"))
     return None
+
+
+def delete_outdated_helper_pods(state: ClusterState) -> Plan | None:
+    """Delete the helper pods that have not started and have old settings, because a pod's spec is immutable.
+
+    The rule that needs a pod recreates it.
+    """
+    return Plan.if_any(
+        Delete.of(pod, "The pod has not started, and the settings for helper pods have changed.")
+        for pod in state.observed.objects.other_pods.values()
+        if is_owned(state.observed, pod)
+        and not pod.is_terminating  # On a lost node, a repeated deletion would block all later rules.
+        and not has_started(pod)
+        and has_outdated_settings(pod, helper_settings(state.applied.spec))
+    )
 
 
 def halt_on_conflicting_records(state: ClusterState) -> Plan | None:
