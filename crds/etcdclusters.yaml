@@ -2282,14 +2282,6 @@ spec:
                         Like forceFrom, it must be set after status.quorumLost appears.
                       type: boolean
                       default: false
-                    revisionBump:
-                      description: |-
-                        Amount added to the highest known etcd revision after a restore, a rollback or a recovery with forceFrom, so that clients never see the revision go backwards.
-
-                        If omitted, the starting revision is derived from the time. It is then below 1e14, and above the revisions of earlier copies that used the default. A custom value must exceed the number of writes that clients may have seen beyond the known revision, including the writes made while a restore is prepared.
-                      type: integer
-                      minimum: 1
-                      maximum: 9007199254740992
                     skipRevisionBump:
                       description: |-
                         Finish forceFrom without the revision bump, which needs free space for two copies of the database.

@@ -4316,18 +4316,6 @@ spec:
                     x-kubernetes-validations:
                     - message: must be the name of a member, such as tenant-a-2
                       rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
-                  revisionBump:
-                    description: 'Amount added to the highest known etcd revision after a restore, a rollback or
-                      a recovery with forceFrom, so that clients never see the revision go backwards.
-
-
-                      If omitted, the starting revision is derived from the time. It is then below 1e14, and above
-                      the revisions of earlier copies that used the default. A custom value must exceed the number
-                      of writes that clients may have seen beyond the known revision, including the writes made
-                      while a restore is prepared.'
-                    maximum: 9007199254740992
-                    minimum: 1
-                    type: integer
                   skipRevisionBump:
                     default: false
                     description: 'Finish forceFrom without the revision bump, which needs free space for two copies

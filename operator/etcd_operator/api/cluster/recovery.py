@@ -70,7 +70,7 @@ class HealingSpec(ApiModel):
 
 
 class RecoverySpec(ApiModel):
-    """Settings for quorum recovery and for restores."""
+    """Settings for quorum recovery."""
 
     force_from: (
         Annotated[
@@ -96,14 +96,6 @@ class RecoverySpec(ApiModel):
     """Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them.
 
     Like forceFrom, it must be set after status.quorumLost appears.
-    """
-    revision_bump: Annotated[int, Field(ge=1, le=2**53)] | None = None
-    """Amount added to the highest known etcd revision after a restore, a rollback or a recovery with forceFrom, so that
-    clients never see the revision go backwards.
-
-    If omitted, the starting revision is derived from the time. It is then below 1e14, and above the revisions of
-    earlier copies that used the default. A custom value must exceed the number of writes that clients may have seen
-    beyond the known revision, including the writes made while a restore is prepared.
     """
     skip_revision_bump: bool = False
     """Finish forceFrom without the revision bump, which needs free space for two copies of the database.

@@ -410,23 +410,13 @@ def test_scale_down_keeps_volumes_while_rollback_is_possible(rollback: bool) -> 
     world.close()
 
 
-@pytest.mark.parametrize("bump", [None, 5_000_000])
-def test_backup_of_a_restored_cluster_does_not_double_the_revision(bump: int | None) -> None:
-    world = cluster_with_backup(members=1, recovery={"revisionBump": bump})
+def test_backup_of_a_restored_cluster_does_not_double_the_revision() -> None:
+    world = cluster_with_backup(members=1)
     world.request_restore("one", "old")
     world.settle()
     first = world.restore["revision"]
-    assert bump is None or bump < first < bump + 100
     world.back_up("new")
     world.request_restore("two", "new")
     world.settle()
     assert first < world.restore["revision"] < first + 6_000_000
-    world.close()
-
-
-def test_restore_finishes_when_clients_overtake_a_small_bump() -> None:
-    world = cluster_with_backup(members=1, recovery={"revisionBump": 2})
-    world.request_restore("one", "old")
-    run_until_restore_state(world, "Completed")
-    assert 1_000_000 < world.restore["revision"] < 10_000_000
     world.close()

@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 from model.scenarios.builders import TLS_OFF, run_until
 from model.scenarios.cluster.test_healing import node_of
 from model.simulator.etcd import Data
@@ -318,10 +319,10 @@ def test_node_failure_during_log_inspection_is_reported() -> None:
 def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
     world = cluster_without_quorum(lose_volumes)
     revision = world.etcd.processes["a-2"].data.revision
-    world.apply(spec(forceFrom="a-2", acceptDataLoss=True, revisionBump=5000))
+    world.apply(spec(forceFrom="a-2", acceptDataLoss=True))
     run_until(world, lambda: "ForcingNewCluster" in world.recovery())
     run_until(world, world.write)
-    assert revision + 5000 < world.etcd.processes["a-2"].data.revision < revision + 5010
+    assert world.etcd.processes["a-2"].data.revision > revision + MIN_GAP_REVISIONS
     world.close()
 
 

@@ -9,12 +9,12 @@ from etcd_operator.core.backup.revision_bump import revision_bump
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 
 
-def start(source: int, highest: int = 0, now: datetime = NOW, configured: int | None = None) -> int:
-    return source + revision_bump(source=source, highest=highest, now=now, configured=configured)
+def start(source: int, highest: int = 0, now: datetime = NOW) -> int:
+    return source + revision_bump(source=source, highest=highest, now=now)
 
 
 @pytest.mark.parametrize("year", [1970, 2027, 2087])
-def test_default_fits_in_14_digits(year: int) -> None:
+def test_revision_fits_in_14_digits(year: int) -> None:
     assert 40 < start(40, now=NOW.replace(year=year)) < 10**14
 
 
@@ -28,7 +28,3 @@ def test_new_cluster_starts_above_an_earlier_copy_that_was_busy_and_restored_in_
 
 def test_data_ahead_of_the_clock_still_advances() -> None:
     assert start(10**15) == start(40, 10**15) == 10**15 + 10**9
-
-
-def test_configured_bump_is_added_to_the_highest_known_revision() -> None:
-    assert start(40, 900, configured=1000) == start(900, 40, configured=1000) == 1900

@@ -23,9 +23,4 @@ def highest_revision(state: ClusterState) -> int:
 
 def bump_for(state: ClusterState, source_revision: int) -> int:
     """Return the revision bump for data at `source_revision` that replaces the cluster's data now."""
-    return revision_bump(
-        source=source_revision,
-        highest=highest_revision(state),
-        now=state.observed.at,
-        configured=state.observed.cluster.spec.recovery.revision_bump,
-    )
+    return revision_bump(source=source_revision, highest=highest_revision(state), now=state.observed.at)

@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
-from etcd_operator.core.backup.revision_bump import CLOCK_REVISIONS_PER_SECOND, MIN_GAP_REVISIONS
+from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 from etcd_operator.core.backup.store_access import with_identity, with_import
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
@@ -274,22 +274,12 @@ def _with_bump(state: ClusterState, restore: PendingRestore, revision: int) -> P
 def _correct_bump(state: ClusterState, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan | None:
     """Stage the data again if the revision bump turns out to be too large or too small."""
     revision = max((volume.backup.revision for volume in volumes if volume.backup), default=restore.assumed_revision)
-    uses_default = state.observed.cluster.spec.recovery.revision_bump is None
     gap = revision + restore.revision_bump - highest_revision(state)
-    bump = bump_for(state, revision)
     if revision > restore.max_source_revision:
         reason = f"The backup is at revision {revision}."
-    elif gap <= (MIN_GAP_REVISIONS // 2 if uses_default else 0):
+    elif gap <= MIN_GAP_REVISIONS // 2:
         reason = "The cluster's revision has advanced too far since the restore began."
-        if not uses_default:
-            # With the same bump, client writes would overtake the staged revision again. Add a growing margin.
-            elapsed_seconds = (state.observed.at - datetime.fromisoformat(restore.since)).total_seconds()
-            margin = max(MIN_GAP_REVISIONS, int(elapsed_seconds * CLOCK_REVISIONS_PER_SECOND))
-            bump += margin
-            reason += f" The value of spec.recovery.revisionBump is too small, so {margin} is added to it."
     else:
         return None
-    corrected = replace(
-        restore, directory_id=state.observed.fresh_directory_id, revision_bump=bump, assumed_revision=revision
-    )
+    corrected = replace(_with_bump(state, restore, revision), directory_id=state.observed.fresh_directory_id)
     return record_restore(state.applied, corrected, f"Recomputing the revision bump. {reason}")

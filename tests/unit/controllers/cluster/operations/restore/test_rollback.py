@@ -111,6 +111,5 @@ def test_rollback_stages_one_volume_with_revision_bump() -> None:
     assert containers["source"]["image"].endswith(":v3.7.2")
     assert containers["source"]["startupProbe"]["httpGet"]["path"] == "/readyz?exclude=data_corruption"
     assert (
-        f"--bump-revision={revision_bump(source=30, highest=50, now=observed.at, configured=None)}"
-        in containers["restore"]["command"]
+        f"--bump-revision={revision_bump(source=30, highest=50, now=observed.at)}" in containers["restore"]["command"]
     )

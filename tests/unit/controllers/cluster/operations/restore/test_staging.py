@@ -156,7 +156,7 @@ def test_staging_pod_restores_member_with_revision_bump() -> None:
     assert "--initial-cluster-token=a-fresh" in command
     assert "--mark-compacted" in command
     assert "--skip-hash-check" in command
-    assert f"--bump-revision={revision_bump(source=0, highest=50, now=NOW, configured=None)}" in command
+    assert f"--bump-revision={revision_bump(source=0, highest=50, now=NOW)}" in command
     assert pod["spec"]["nodeName"] == "node-a-1"
 
 
