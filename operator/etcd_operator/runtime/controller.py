@@ -428,7 +428,7 @@ class BaseController(ABC, Generic[MemoryT]):
         if stored | fields != stored:
             patch = {"metadata": {"resourceVersion": raw["metadata"]["resourceVersion"]}, "status": fields}
             with suppress(TooLarge):  # The write has taken effect.
-                await self._kube.patch(resource, key.namespace, key.name, patch, kind="merge", subresource="status")
+                await self._kube.patch(resource, key.namespace, key.name, patch, subresource="status")
 
     def _report_unparsable(self, raw: Manifest, error: ValidationError) -> None:
         """Report an unparsable field of this or a related object. Use an event, as a status write could erase it."""

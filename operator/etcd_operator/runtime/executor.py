@@ -150,7 +150,7 @@ class Executor:
         if step.resource_version:
             patch = {**patch, "metadata": {**patch.get("metadata", {}), "resourceVersion": step.resource_version}}
         try:
-            await self.kube.patch(BY_KIND[step.kind], step.namespace or self.namespace, step.name, patch, kind="merge")
+            await self.kube.patch(BY_KIND[step.kind], step.namespace or self.namespace, step.name, patch)
         except NotFound:
             if not step.may_be_gone:
                 raise

@@ -257,7 +257,7 @@ class ShardGate:
         version = raw["metadata"]["resourceVersion"]
         patch = {"metadata": {"resourceVersion": version}, "status": {"shard": assignment.as_json()}}
         resource = OWN_KINDS[key.kind]
-        updated = await self._kube.patch(resource, key.namespace, key.name, patch, kind="merge", subresource="status")
+        updated = await self._kube.patch(resource, key.namespace, key.name, patch, subresource="status")
         if key in self._released_at:
             # The write proves that `raw` was current, even if a restored API server has lowered the versions.
             self._released_at[key] = version_of(raw)

@@ -71,8 +71,6 @@ async def test_apply_keeps_foreign_fields_and_restores_owned_fields(kube: Kube, 
         body=foreign,
         content_type="application/merge-patch+json",
     )
-    with pytest.raises(Conflict, match="somebody"):
-        await kube.apply(config_map(namespace, ours="1"), force=False)
     restored = await kube.apply(config_map(namespace, ours="1"))
     assert restored["data"] == {"ours": "1", "theirs": "2"}
 
@@ -172,10 +170,8 @@ async def test_list_filters_paginates_and_sets_the_kind(
 
 async def test_patches_and_replace(kube: Kube, namespace: str) -> None:
     live = await kube.apply(config_map(namespace, a="1"))
-    merged = await kube.patch(CONFIGMAPS, namespace, "a", {"data": {"b": "2"}}, kind="merge")
+    merged = await kube.patch(CONFIGMAPS, namespace, "a", {"data": {"b": "2"}})
     assert merged["data"] == {"a": "1", "b": "2"}
-    with pytest.raises(Invalid):
-        await kube.patch(CONFIGMAPS, namespace, "a", [{"op": "test", "path": "/data/a", "value": "no"}], kind="json")
     with pytest.raises(Conflict) as caught:
         await kube.replace(live)
     assert not caught.value.already_exists

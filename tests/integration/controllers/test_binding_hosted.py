@@ -71,7 +71,7 @@ class Site:
         spec = {**(await self.template())["spec"], "hostNetwork": True, "nodeName": socket.gethostname().lower()}
         pod = await create(self.kube, "Pod", self.namespace, "api", spec=spec)
         annotations = (await self.template())["metadata"]["annotations"]
-        await self.kube.patch(PODS, self.namespace, "api", {"metadata": {"annotations": annotations}}, kind="merge")
+        await self.kube.patch(PODS, self.namespace, "api", {"metadata": {"annotations": annotations}})
         status = {"phase": "Running", "podIP": "192.0.2.1", "conditions": [{"type": "Ready", "status": "True"}]}
         await set_status(self.kube, pod, {"status": status})
 

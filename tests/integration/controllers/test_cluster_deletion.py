@@ -19,7 +19,7 @@ async def test_apply_keeps_the_second_owner(kube: Kube, namespace: str) -> None:
     applied = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"key": "value"}}
     await kube.apply(applied)
     patch = {"metadata": {"ownerReferences": [first, second]}}
-    await kube.patch(CONFIGMAPS, namespace, "a-config", patch, kind="merge")
+    await kube.patch(CONFIGMAPS, namespace, "a-config", patch)
     live = await kube.apply(applied)
     assert live["metadata"]["ownerReferences"] == [first, second]
     assert is_satisfied(applied, live)
@@ -41,7 +41,7 @@ async def test_operator_releases_its_clusters_only_if_it_stops_with_their_namesp
         await until(lambda: has_members(kube, namespace, "a", 3))
     assert await finalizers() == [CLUSTER_FINALIZER]
 
-    await kube.patch(ETCDCLUSTERS, namespace, "a", {"spec": {"members": 5}}, kind="merge")
+    await kube.patch(ETCDCLUSTERS, namespace, "a", {"spec": {"members": 5}})
     async with run(api_server.admin_kubeconfig, pod_namespace=namespace):
         await until(lambda: has_members(kube, namespace, "a", 5))
         await kube.delete(NAMESPACES, None, namespace)

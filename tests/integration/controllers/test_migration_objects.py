@@ -42,7 +42,7 @@ def as_new_object(raw: Manifest, namespace: str) -> Manifest:
 
 async def test_objects_and_statuses_are_valid_in_a_restricted_namespace(kube: Kube, namespace: str) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
-    await kube.patch(NAMESPACES, None, namespace, {"metadata": {"labels": labels}}, kind="merge")
+    await kube.patch(NAMESPACES, None, namespace, {"metadata": {"labels": labels}})
     objects, versions = await asyncio.to_thread(record_writes)
     kinds = {"Pod", "PersistentVolumeClaim", "NetworkPolicy", "EtcdRestore", "ApiServerBinding", "Secret"}
     assert {raw["kind"] for raw in objects} == kinds

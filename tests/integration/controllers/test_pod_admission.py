@@ -143,7 +143,7 @@ async def test_missing_class_is_rejected(tenant: Tenant, old: Manifest, field: s
 
 async def test_pod_security_is_enforced(tenant: Tenant, old: Manifest) -> None:
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
-    await tenant.kube.patch(NAMESPACES, None, tenant.namespace, {"metadata": {"labels": labels}}, kind="merge")
+    await tenant.kube.patch(NAMESPACES, None, tenant.namespace, {"metadata": {"labels": labels}})
     await tenant.expect_rejection(old, tenant.pod(hostPID=True), "violates PodSecurity")
     await tenant.check(old, tenant.pod())
 

@@ -17,7 +17,7 @@ async def test_real_objects_are_accepted(admin_kubeconfig: Path, kube: Kube, nam
     await kube.create({**base, "kind": "Pod", "spec": {"containers": [container], "nodeName": "n"}})
     container_status = {"name": "a", "image": "a", "imageID": "", "state": {"terminated": {"exitCode": 1}}}
     status = {"conditions": [{"type": "Ready", "status": "True"}], "containerStatuses": [container_status]}
-    await kube.patch(PODS, namespace, "a", {"status": status}, kind="merge", subresource="status")
+    await kube.patch(PODS, namespace, "a", {"status": status}, subresource="status")
     connection = await Connection.open({"KUBECONFIG": str(admin_kubeconfig)})
     connection.untrusted = True
     guest = Kube(connection)

@@ -414,10 +414,10 @@ async def test_only_changes_are_checked_and_deletion_is_not_blocked(
     await kube.create(merged(manifest, {"metadata": {**tenancy.metadata(manifest), "finalizers": ["test.example/a"]}}))
     location = (OWN_KINDS[kind], tenancy.namespace, "b")
     with pytest.raises(Forbidden, match="ValidatingAdmissionPolicy"):
-        await tenant.patch(*location, denied, kind="merge")
-    await tenant.patch(*location, allowed, kind="merge")
+        await tenant.patch(*location, denied)
+    await tenant.patch(*location, allowed)
     await tenant.delete(*location)
-    await tenant.patch(*location, {"metadata": {"finalizers": None}}, kind="merge")
+    await tenant.patch(*location, {"metadata": {"finalizers": None}})
     assert await kube.get(*location) is None
 
 
@@ -431,8 +431,8 @@ async def test_annotation_of_a_migration_cannot_be_removed(
     await kube.create(merged(manifest, {"metadata": tenancy.metadata(manifest)}))
     location = (OWN_KINDS[kind], tenancy.namespace, "b")
     with pytest.raises(Forbidden, match=key):
-        await tenant.patch(*location, {"metadata": {"annotations": None}}, kind="merge")
-    await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}}, kind="merge")
+        await tenant.patch(*location, {"metadata": {"annotations": None}})
+    await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}})
     await tenant.delete(*location)
 
 
@@ -460,9 +460,9 @@ async def test_change_that_can_destroy_data_requires_the_client_secret(
     await kube.create({**manifest, "metadata": tenancy.metadata(manifest)})
     location = (OWN_KINDS[kind], tenancy.namespace, "b")
     try:
-        await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}}, kind="merge")
+        await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}})
         with pytest.raises(Forbidden, match="Secret b-client"):
-            await tenant.patch(*location, change, kind="merge")
+            await tenant.patch(*location, change)
     finally:
         await kube.delete(*location)
 
@@ -489,9 +489,9 @@ async def test_changing_the_ca_requires_the_client_secret(
     for name in ("a", "b"):
         await kube.create(merged(manifest, {"metadata": {"namespace": tenancy.namespace, "name": name}}))
     try:
-        await tenant.patch(*clusters, "a", patch, kind="merge")
+        await tenant.patch(*clusters, "a", patch)
         with pytest.raises(Forbidden, match="Secret b-client"):
-            await tenant.patch(*clusters, "b", patch, kind="merge")
+            await tenant.patch(*clusters, "b", patch)
     finally:
         for name in ("a", "b"):
             await kube.delete(*clusters, name)
@@ -505,9 +505,9 @@ async def test_tls_changes_that_grant_no_access_need_no_client_secret(
     location = (OWN_KINDS["EtcdCluster"], tenancy.namespace, "b")
     harmless = {"client": {"mode": "Managed", "extraSANs": ["etcd.example"]}, "renewBefore": "100h"}
     try:
-        await tenant.patch(*location, {"spec": {"tls": harmless}}, kind="merge")
+        await tenant.patch(*location, {"spec": {"tls": harmless}})
         for side in ("client", "peer"):
             with pytest.raises(KubeError, match="to or from Disabled"):
-                await tenant.patch(*location, {"spec": {"tls": {side: {"mode": "Disabled"}}}}, kind="merge")
+                await tenant.patch(*location, {"spec": {"tls": {side: {"mode": "Disabled"}}}})
     finally:
         await kube.delete(*location)

@@ -78,7 +78,7 @@ async def test_cache_follows_changes_without_requests(proxy: FaultyProxy, kube: 
         await kube.apply(config_map(namespace, "changed", "2"))
         await kube.apply(config_map(namespace, "new"))
         await kube.delete(CONFIGMAPS, namespace, "deleted")
-        await kube.patch(CONFIGMAPS, namespace, "unlabeled", {"metadata": {"labels": None}}, kind="merge")
+        await kube.patch(CONFIGMAPS, namespace, "unlabeled", {"metadata": {"labels": None}})
         await client.wait_for({"changed": "2", "new": "1"})
         assert client.requests == []
 
@@ -131,7 +131,7 @@ async def test_own_requests_update_the_cache_before_the_watch(proxy: FaultyProxy
     await client.kube.create(config_map(namespace, "created"))
     await client.kube.apply(config_map(namespace, "applied"))
     await client.kube.apply(config_map(namespace, "dry-run"), dry_run=True)
-    await client.kube.patch(CONFIGMAPS, namespace, "applied", {"data": {"value": "2"}}, kind="merge")
+    await client.kube.patch(CONFIGMAPS, namespace, "applied", {"data": {"value": "2"}})
     assert await client.values() == {"created": "1", "applied": "2"}
     await client.kube.delete(CONFIGMAPS, namespace, "created")
     assert await client.values() == {"applied": "2"}

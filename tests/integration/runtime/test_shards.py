@@ -68,7 +68,7 @@ class Shards:
 
     async def label(self, shard: str | None) -> None:
         patch = {"metadata": {"labels": {"shard": shard}}}
-        await self.kube.patch(ETCDCLUSTERS, self.namespace, "sample", patch, kind="merge")
+        await self.kube.patch(ETCDCLUSTERS, self.namespace, "sample", patch)
 
     async def read(self, kind: str = "EtcdCluster") -> Manifest:
         raw = await self.kube.get(OWN_KINDS[kind], self.namespace, "sample")

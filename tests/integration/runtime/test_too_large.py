@@ -34,7 +34,7 @@ class Stopped(EtcdClusterController):
 async def test_status_is_unknown_and_keeps_its_records(kube: Kube, namespace: str, is_itself_oversized: bool) -> None:
     async def set_labels(labels: dict[str, str] | None) -> None:
         with suppress(TooLarge):
-            await kube.patch(ETCDCLUSTERS, namespace, "a", {"metadata": {"labels": labels}}, kind="merge")
+            await kube.patch(ETCDCLUSTERS, namespace, "a", {"metadata": {"labels": labels}})
 
     async def reconcile() -> str:
         """Return the resourceVersion after a reconcile."""

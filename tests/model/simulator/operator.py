@@ -155,10 +155,7 @@ class StoreKube:
     async def apply_status(self, manifest: Manifest) -> Manifest:
         return self._write_object("apply status", lambda: self._store.apply(manifest, status=True))
 
-    async def patch(
-        self, resource: Resource, namespace: str | None, name: str, patch: Manifest, *, kind: str
-    ) -> Manifest:
-        assert kind == "merge"
+    async def patch(self, resource: Resource, namespace: str | None, name: str, patch: Manifest) -> Manifest:
         return self._write_object(f"patch {resource.kind}", lambda: self._store.patch(resource.kind, name, patch))
 
     async def delete(

@@ -84,9 +84,8 @@ class Api:
         return self.put(manifest)
 
     async def patch(
-        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str, subresource: str = ""
+        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, subresource: str = ""
     ) -> Manifest:
-        assert kind == "merge"
         existing = self.objects.get((resource.kind, namespace, name))
         if existing is None:
             raise NotFound(status=404, reason="NotFound", message=name)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from etcd_operator.clients.kube.cache import WatchCache
-from etcd_operator.clients.kube.client import Kube, Patch
+from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.resources import Resource, resource_of
 from etcd_operator.core.kube.names import Manifest
@@ -39,15 +39,15 @@ class CachingKube(Kube):
         created = await super().create(manifest, dry_run=dry_run)
         return created if dry_run else self._record(created)
 
-    async def apply(self, manifest: Manifest, *, force: bool = True, dry_run: bool = False) -> Manifest:
-        applied = await super().apply(manifest, force=force, dry_run=dry_run)
+    async def apply(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
+        applied = await super().apply(manifest, dry_run=dry_run)
         return applied if dry_run else self._record(applied)
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
         return self._record(await super().apply_status(manifest))
 
     async def patch(
-        self, resource: Resource, namespace: str | None, name: str, patch: Patch, **options: Any
+        self, resource: Resource, namespace: str | None, name: str, patch: Manifest, **options: Any
     ) -> Manifest:
         return self._record(await super().patch(resource, namespace, name, patch, **options))
 

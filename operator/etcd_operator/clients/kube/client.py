@@ -74,12 +74,8 @@ RequestObserver = Callable[[str, str], None]
 #: Called before every write. Returns whether this process may still write.
 WriteGuard = Callable[[], bool]
 
-#: A JSON patch or a JSON merge patch.
-Patch = list[Any] | dict[str, Any]
 
 T = TypeVar("T")
-
-_CONTENT_TYPES = {"json": "application/json-patch+json", "merge": "application/merge-patch+json"}
 
 
 class Kube:
@@ -307,15 +303,14 @@ class Kube:
         query = {"fieldValidation": "Strict", **({"dryRun": "All"} if dry_run else {})}
         return await self._send("create", "POST", path, query=query, body=manifest, repeatable=False)
 
-    async def apply(self, manifest: Manifest, *, force: bool = True, dry_run: bool = False) -> Manifest:
+    async def apply(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         """Create or update an object with server-side apply.
 
-        Fields that an earlier apply set and this one omits are removed. `force` takes ownership of conflicting fields
-        instead of raising `Conflict`. A `metadata.uid` is a precondition: the call neither creates an object nor
-        changes another one with the same name. A `dry_run` returns the result without storing it.
+        Fields that an earlier apply set and this one omits are removed. The operator takes ownership of conflicting
+        fields. A `metadata.uid` is a precondition: the call neither creates an object nor changes another one with
+        the same name. A `dry_run` returns the result without storing it.
         """
-        query = {"force": "true" if force else "false", **({"dryRun": "All"} if dry_run else {})}
-        return await self._apply("apply", manifest, None, query)
+        return await self._apply("apply", manifest, None, {"dryRun": "All"} if dry_run else {})
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
         """Apply the status subresource. Fields that an earlier apply set and this one omits are removed.
@@ -323,14 +318,14 @@ class Kube:
         The manifest needs apiVersion, kind, name, namespace and the complete status, and should include the UID.
         Raises `NotFound` if the object does not exist.
         """
-        return await self._apply("apply_status", manifest, "status", {"force": "true"})
+        return await self._apply("apply_status", manifest, "status", {})
 
     async def _apply(
         self, verb: str, manifest: Manifest, subresource: str | None, query: Mapping[str, str]
     ) -> Manifest:
         metadata = manifest["metadata"]
         path = resource_of(manifest).path(metadata.get("namespace"), metadata["name"], subresource)
-        query = {"fieldManager": MANAGER, **query}
+        query = {"fieldManager": MANAGER, "force": "true", **query}
         try:
             return await self._send(
                 verb, "PATCH", path, query=query, body=manifest, content_type="application/apply-patch+yaml"
@@ -344,29 +339,12 @@ class Kube:
             raise
 
     async def patch(
-        self,
-        resource: Resource,
-        namespace: str | None,
-        name: str,
-        patch: Patch,
-        *,
-        kind: Literal["json", "merge"],
-        subresource: str | None = None,
+        self, resource: Resource, namespace: str | None, name: str, patch: Manifest, *, subresource: str | None = None
     ) -> Manifest:
-        """Patch an object that the operator does not fully own.
-
-        A JSON patch is not retried after a lost response, because it may not be idempotent.
-        """
-        path = resource.path(namespace, name, subresource)
-        return await self._send(
-            "patch",
-            "PATCH",
-            path,
-            query={"fieldManager": MANAGER},
-            body=patch,
-            content_type=_CONTENT_TYPES[kind],
-            repeatable=kind == "merge",
-        )
+        """Send a JSON merge patch to an object that the operator does not fully own."""
+        path, query = resource.path(namespace, name, subresource), {"fieldManager": MANAGER}
+        content_type = "application/merge-patch+json"
+        return await self._send("patch", "PATCH", path, query=query, body=patch, content_type=content_type)
 
     async def replace(self, manifest: Manifest) -> Manifest:
         """Replace the whole object. Raises `Conflict` if the manifest has a stale `resourceVersion`."""

@@ -34,7 +34,7 @@ class BindingExecutor(Executor):
             case DeleteAgentSecret():
                 await self._target.delete(SECRETS, KUBE_SYSTEM, step.name)
             case PatchKubeadmConfig():
-                await self._target.patch(CONFIGMAPS, KUBE_SYSTEM, step.name, step.body, kind="merge")
+                await self._target.patch(CONFIGMAPS, KUBE_SYSTEM, step.name, step.body)
             case _:
                 await super().send(step)
 

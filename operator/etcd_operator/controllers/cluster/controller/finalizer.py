@@ -124,7 +124,7 @@ async def _remove_finalizer(kube: Kube, raw: Manifest, name: str) -> None:
     others = [finalizer for finalizer in metadata["finalizers"] if finalizer != name]
     change = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"], "finalizers": others}
     with suppress(NotFound):
-        await kube.patch(ETCDCLUSTERS, metadata["namespace"], metadata["name"], {"metadata": change}, kind="merge")
+        await kube.patch(ETCDCLUSTERS, metadata["namespace"], metadata["name"], {"metadata": change})
 
 
 async def is_namespace_terminating(kube: Kube, namespace: str) -> bool:

@@ -154,7 +154,7 @@ class ClusterExecutor(Executor):
                 await _expand_volume(self, step)
             case steps.RetainVolume():
                 patch = {"metadata": {"uid": step.uid}, "spec": {"persistentVolumeReclaimPolicy": "Retain"}}
-                await self.kube.patch(PVS, None, step.volume, patch, kind="merge")
+                await self.kube.patch(PVS, None, step.volume, patch)
             case steps.CopySecret() | steps.DeleteCopy():
                 await _write_copy(self, step)
             case Defragment():
@@ -336,7 +336,7 @@ async def _expand_volume(executor: ClusterExecutor, step: steps.ExpandVolume) ->
     """Increase a claim's storage request, and record a rejection. Only the API server knows if the claim can expand."""
     patch = {"metadata": {"uid": step.uid}, "spec": {"resources": {"requests": {"storage": step.size}}}}
     try:
-        await executor.kube.patch(PVCS, executor.namespace, step.claim, patch, kind="merge")
+        await executor.kube.patch(PVCS, executor.namespace, step.claim, patch)
     except (Forbidden, Invalid) as error:
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
