@@ -45,6 +45,7 @@ from etcd_operator.controllers.migration.state import (
     belongs_to,
     may_be_fenced,
 )
+from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Login, TLSIdentity, bracket_ipv6, hex_id
 from etcd_operator.core.helper.status import has_finished, has_started
@@ -283,9 +284,7 @@ class Observer:
             self._kube.get(SECRETS, namespace, client_secret_name(observed.migration)),
         )
         pods = Pod.by_name(listed)
-        data = Secret(secret).data if secret else {}
-        has_identity = {"ca.crt", "tls.crt", "tls.key"} <= data.keys()
-        identity = TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"]) if has_identity else None
+        identity = tls_identity(Secret(secret).data) if secret else None
         endpoints = []
         for url in map(urlsplit, observed.member_urls):
             pod = pods.get((url.hostname or "").partition(".")[0])

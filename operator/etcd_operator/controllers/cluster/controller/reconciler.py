@@ -387,9 +387,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         """Write the status if it is outdated. Return it, even if it was not written."""
         memory, inventory = current.memory, current.inventory
         if any(isinstance(step, RecordBootstrap) for step in current.plan.steps):
-            return (
-                inventory.cluster.status
-            )  # The step just wrote status.bootstrap. The next reconcile updates the rest.
+            # The step just wrote status.bootstrap. The next reconcile updates the rest.
+            return inventory.cluster.status
         new = self._build_status(current)
         started_at = self._clock.monotonic()
         is_due = self._is_status_due(current, new)
