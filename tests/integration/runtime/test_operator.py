@@ -50,7 +50,7 @@ async def test_changes_to_a_cluster_or_owned_object_trigger_a_reconcile(
         await until(partial(has_members, kube, namespace, "a", 3), seconds=5)
         await kube.apply(etcd_cluster(namespace, "a", 5))
         await until(partial(has_members, kube, namespace, "a", 5), seconds=2)
-        await kube.patch(CONFIGMAPS, namespace, "a-toy", {"data": {"members": "99"}}, kind="merge")
+        await kube.patch(CONFIGMAPS, namespace, "a-toy", {"data": {"members": "99"}})
         await until(partial(has_members, kube, namespace, "a", 5), seconds=2)
         await kube.delete(CONFIGMAPS, namespace, "a-toy")
         await until(partial(has_members, kube, namespace, "a", 5), seconds=2)

@@ -9,9 +9,10 @@ import pytest
 import yaml
 
 import generate
-from devtools.crd import Kind, crd
+from devtools.crd import crd
 from etcd_operator.api.cluster.options import OWNED_OPTIONS
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.resource import CustomResource
 
 Schema = dict[str, Any]
 SAMPLES = generate.ROOT / "deploy" / "samples"
@@ -157,7 +158,7 @@ def test_columns_and_scale_point_at_fields_that_exist(part: str) -> None:
 
 
 @pytest.mark.parametrize("kind", generate.KINDS, ids=SCHEMAS)
-def test_all_columns_point_at_fields_that_exist(kind: type[Kind]) -> None:
+def test_all_columns_point_at_fields_that_exist(kind: type[CustomResource]) -> None:
     known = {path for path, _ in nodes(SCHEMAS[kind.info.kind])} | {".metadata.creationTimestamp"}
     assert {re.sub(r"\[\?.*\]", "[]", column.path) for column in kind.info.columns} <= known
 

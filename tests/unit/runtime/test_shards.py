@@ -59,7 +59,7 @@ class World(Api):
 
     async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, **options: Any) -> Manifest:
         self.before_patch()
-        updated = await super().patch(resource, namespace, name, patch, kind=options["kind"])
+        updated = await super().patch(resource, namespace, name, patch)
         self.after_patch()
         return updated
 

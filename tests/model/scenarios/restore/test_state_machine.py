@@ -46,9 +46,9 @@ class CrashingApi(Api):
         return await self._write_or_crash(super().create(manifest))
 
     async def patch(
-        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str, subresource: str = ""
+        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, subresource: str = ""
     ) -> Manifest:
-        return await self._write_or_crash(super().patch(resource, namespace, name, patch, kind=kind))
+        return await self._write_or_crash(super().patch(resource, namespace, name, patch))
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
         return await self._write_or_crash(super().apply_status(manifest))

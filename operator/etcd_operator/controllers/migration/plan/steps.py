@@ -6,13 +6,14 @@ from typing import Any
 
 from etcd_operator.api.base import ObjectMeta
 from etcd_operator.api.migration import Finding, MigrationPhase
+from etcd_operator.api.resource import CustomResource
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core import steps as base
 from etcd_operator.core.etcd.model import Alarm, Endpoint
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import sentences
-from etcd_operator.core.steps import CustomResource, Delete, MergePatch, Step
+from etcd_operator.core.steps import Delete, MergePatch, Step
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -79,7 +79,7 @@ class Stub:
             raise self.errors[namespace]
         return self.objects.pop((resource.kind, namespace, name), None) is not None
 
-    async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
+    async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest) -> Manifest:
         result = self.objects[resource.kind, namespace, name]
         assert isinstance(result, dict)
         assert patch["metadata"].pop("resourceVersion") == result["metadata"]["resourceVersion"]

@@ -367,7 +367,7 @@ class Recorder:
     async def create(self, manifest: Manifest) -> Manifest:
         return self._take(self.created, manifest)
 
-    async def patch(self, resource: object, namespace: str, name: str, patch: Manifest, *, kind: str) -> Manifest:
+    async def patch(self, resource: object, namespace: str, name: str, patch: Manifest) -> Manifest:
         return self._take(self.patched, patch)
 
     async def delete(self, resource: Any, namespace: str, name: str, *, uid: str | None = None) -> bool:
