@@ -2260,7 +2260,7 @@ spec:
                     minUnusedPercent: 45
                     minUnusedSize: 100Mi
                 recovery:
-                  description: Recovery from a permanent loss of quorum, and revision settings for restores.
+                  description: Recovery from a permanent loss of quorum.
                   type: object
                   properties:
                     forceFrom:

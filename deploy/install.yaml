@@ -4287,7 +4287,7 @@ spec:
                 default:
                   acceptDataLoss: false
                   skipRevisionBump: false
-                description: Recovery from a permanent loss of quorum, and revision settings for restores.
+                description: Recovery from a permanent loss of quorum.
                 properties:
                   acceptDataLoss:
                     default: false

@@ -251,7 +251,7 @@ class EtcdClusterSpec(ApiModel):
     defragmentation: DefragmentationSpec = Field(default_factory=DefragmentationSpec)
     """Automatic defragmentation of the database files. A change restarts no member."""
     recovery: RecoverySpec = Field(default_factory=RecoverySpec)
-    """Recovery from a permanent loss of quorum, and revision settings for restores."""
+    """Recovery from a permanent loss of quorum."""
     bootstrap: BootstrapSpec = Field(default_factory=BootstrapSpec)
     """Initial data for a new cluster. If omitted, the cluster starts empty."""
     paused: bool = False

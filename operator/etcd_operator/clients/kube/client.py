@@ -1,8 +1,8 @@
 """A small Kubernetes client that works with plain dictionaries and raises typed errors.
 
-The operator writes the objects that it owns with server-side apply. The API server then merges fields, reports
-conflicts, removes omitted fields and skips no-op updates. The client itself skips no writes, so callers should first
-check whether anything changed.
+The operator writes the objects that it owns with server-side apply. The API server then merges fields, removes
+omitted fields and skips no-op updates. The client itself skips no writes, so callers should first check whether
+anything changed.
 
 The host cluster is the one in which the operator runs. An untrusted server is the API server of another cluster, named
 in a user's kubeconfig. A budget is a set of size limits for JSON (see `core.budget`).

@@ -91,7 +91,7 @@ class ClusterMemory(Memory):
     #: The results of the functions with these names in the previous evaluation.
     objects_digest: int | None = None
     processes_digest: int | None = None
-    #: The result of `Fleet.turn` for the last status.
+    #: Whether the cluster could begin its restart for an operator upgrade when the last status was built.
     turn: Turn = field(default_factory=Turn)
     #: No object can be created in a terminating namespace.
     namespace_terminating: bool = False
@@ -104,7 +104,7 @@ class ClusterMemory(Memory):
     template_check: TemplateCheck = field(default_factory=TemplateCheck)
     missing_pods: MissingPods = field(default_factory=MissingPods)
 
-    def has_other_processes(self, inventory: Inventory) -> bool:
+    def have_pods_changed(self, inventory: Inventory) -> bool:
         return processes_digest(inventory.objects) != self.processes_digest
 
     def remember(self, inventory: Inventory, now: float) -> None:
@@ -154,7 +154,10 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return await self._sync_live(memory, raw)
 
     async def sync_cached(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result | None:
-        """Evaluate the cached objects. If there is anything to write, start again from a live read."""
+        """Evaluate the cached objects. If there is anything to write, start again from a live read.
+
+        That read reuses the members' responses. None means that the cache was not used, and the caller runs `sync`.
+        """
         if memory.namespace_terminating or memory.needs_live_read:
             return None
         cached = await self._evaluate(memory, raw, recent, refresh=False)
@@ -239,7 +242,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         """Observe and plan, from live objects if `refresh`. `recent` has reusable responses of all members."""
         memory.pending = None
         inventory = await self._observer.read_objects(raw, memory.previous_read, refresh=refresh)
-        if memory.has_other_processes(inventory):
+        if memory.have_pods_changed(inventory):
             recent = None  # The responses may come from pods that no longer exist.
         memory.remember(inventory, self._clock.monotonic())
         state = await self._observe(memory, inventory, recent, refresh=refresh)
@@ -259,6 +262,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             memory.etcd_requests.add_to(observed, started_at),
             client_secrets=client_secrets,
             accepted_mutations=memory.accepted_mutations,
+            # The rules themselves decide what follows from these, such as replacing a volume that cannot expand.
             handled_rejections=memory.failed_writes.rejections(self._clock.monotonic(), handled=True),
         )
         self._set_dependencies(memory, *dependency_keys(inventory, observed))
@@ -287,12 +291,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def _execute(self, current: Evaluation) -> Result:
         memory, plan = current.memory, current.plan
         structlog.contextvars.bind_contextvars(rule=plan.rule)
-        for check in plan.checks:
+        for check in plan.checks:  # Dry runs that must pass before any step is sent.
             if failure := await self._build_executor(current).attempt(check, plan.rule):
                 return await self._handle_failures(current, [failure])
         self._report_confirmed_requests(current)
         if plan.steps:
-            memory.needs_live_read = True
+            memory.needs_live_read = True  # It stays set if a step fails, because the write may have taken effect.
             if failures := await self._execute_steps(current):
                 return await self._handle_failures(current, failures)
             # After progress, the next evaluation probably has something to write. Starting from the cache wastes CPU.
@@ -316,7 +320,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         """Decide how to continue after failed steps.
 
         A rejection goes into the status, and other rules continue. A transient error from etcd pauses the requests to
-        etcd. A transient error from Kubernetes is raised, so that the base class retries.
+        etcd. A conflict or a transient error from Kubernetes is raised, so that the base class retries.
         """
         memory, error = current.memory, failures[0].error
         if isinstance(error, Forbidden) and error.namespace_terminating:
@@ -330,7 +334,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if isinstance(error, Conflict):
             raise error
         if any(failure.rejection for failure in failures):
-            # Other work continues from a new observation, as some steps may have taken effect.
+            # This plan is only for the status. Work continues from a new observation, as steps may have taken effect.
             await self._update_status(replace(current, plan=self._plan(memory, current.state)))
         elif isinstance(error, EtcdError):
             log.info("cluster.etcd_request_failed", code=error.kind.value, error=error.message, detail=error.detail)
@@ -375,7 +379,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         return status
 
     def _is_status_due(self, current: Evaluation, new: EtcdClusterStatus) -> bool:
-        # A rejected update is retried even without a change, because only a success unblocks restores.
+        # A rejected update is retried even without a change, because restores wait for a success. They
+        # record the new cluster ID in status.bootstrap.
         if rejection := current.memory.failed_writes.rejections(self._clock.monotonic()).get(STATUS_WRITE):
             return rejection.retry_due
         inventory = current.inventory

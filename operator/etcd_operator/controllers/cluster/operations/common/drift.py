@@ -13,7 +13,10 @@ from etcd_operator.core.problem import list_names
 def apply_steps(
     state: ClusterState, live: ObjectsByName, wanted: Iterable[n.Manifest | None], reason: str = ""
 ) -> list[Step]:
-    """Return an Apply step for each desired object that is missing or has drifted. `None` entries are skipped."""
+    """Return an Apply step for each desired object that is missing or has drifted. `None` entries are skipped.
+
+    Without a `reason`, each step's reason lists what changes.
+    """
     steps: list[Step] = []
     for manifest in wanted:
         if manifest is None:

@@ -1,4 +1,4 @@
-"""Maintains the StatefulSet, the ConfigMap, the Services and the PodDisruptionBudget.
+"""Maintains the StatefulSet, the ConfigMap, the Services and the PodDisruptionBudget, and renews outdated helper pods.
 
 These rules revert external changes and deletions. They do not touch objects that have another owner, including a
 deleted EtcdCluster of the same name.
