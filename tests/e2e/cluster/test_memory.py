@@ -5,6 +5,7 @@ import pytest
 from e2e.framework.cluster import Etcd, Manifest, is_ready_pod
 from e2e.framework.rollouts import MEMBERS
 from e2e.framework.writers import run_writers
+from etcd_operator.core.kube.views import Pod
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -76,9 +77,7 @@ def test_losing_all_in_memory_data_is_reported_without_new_bootstrap(shared: Etc
         shared.kill(member, grace=0)
     shared.wait_condition("DataLost", "All data is lost", timeout=60)
     shared.cluster.wait_for(
-        lambda observed: (
-            {pod["status"]["containerStatuses"][0]["restartCount"] > 1 for pod in observed.values()} == {True}
-        ),
+        lambda observed: {Pod(pod).container("etcd").restart_count > 1 for pod in observed.values()} == {True},
         "pods",
         shared.namespace,
         labels=shared.labels,
