@@ -393,7 +393,7 @@ class CheckReplacement(Step):
     new: Manifest
 
     def action(self) -> str:
-        return f"replace {describe_object(self.old)} (a dry run was rejected)"
+        return f"replace {describe_object(self.old)} (dry run)"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
