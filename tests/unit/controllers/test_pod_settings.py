@@ -247,7 +247,7 @@ def test_init_container_of_the_user_runs_before_the_task() -> None:
     [
         ({"restartPolicy": "Always"}, "spec.restartPolicy is managed by the operator"),
         ({"containers": [{"name": "OURS", "command": ["sh"]}]}, ".command is managed by the operator"),
-        ({"containers": [{"name": "OURS", "resources": {}}]}, "resources is not supported. Use spec."),
+        ({"containers": [{"name": "OURS", "resources": {}}]}, "resources is managed by the operator. Use spec."),
         ({"containers": [{"name": "backup", "env": []}]}, "has no image. To configure the operator's containers"),
         ({"containers": "none"}, "must be a list of objects"),
         ({"volumes": [{"name": "config"}]}, "volume config"),

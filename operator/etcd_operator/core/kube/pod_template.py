@@ -11,7 +11,8 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.limits import POD_TEMPLATE_LIMIT
 from etcd_operator.api.pods import PodTemplate
 from etcd_operator.core.kube.merge import MERGE_KEYS, keyed_items, merge, merge_key_problems
-from etcd_operator.core.kube.names import GROUP, Manifest, object_labels
+from etcd_operator.core.kube.names import GROUP, POD_NAME, Manifest, object_labels
+from etcd_operator.core.problem import sentences
 
 #: The fields that other pods inherit from the members' pod spec. If the members need these fields to be admitted and to
 #: run, other pods in the namespace usually need them too.
@@ -35,20 +36,19 @@ _CONTAINER_ANNOTATION_PREFIXES = ("container.apparmor.security.beta.kubernetes.i
 _REPLACED_FIELDS = ("nodeSelector", "affinity")
 _USER_ID_FIELDS = ("runAsUser", "runAsGroup", "fsGroup")
 
+#: The labels that the StatefulSet controller sets on a pod.
+STATEFUL_SET_LABELS = (POD_NAME, "apps.kubernetes.io/pod-index", "controller-revision-hash")
 _RESERVED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "setHostnameAsFQDN", "hostNetwork", "nodeName")
-_RESERVED_CONTAINER_FIELDS = (
-    "command",
-    "args",
-    "image",
-    "ports",
-    "startupProbe",
-    "livenessProbe",
-    "readinessProbe",
-    "restartPolicy",
-    "workingDir",
-    "terminationMessagePath",
-    "terminationMessagePolicy",
-)
+_PROBES = "The probes are fixed, because others could stop the container during a quorum loss or maintenance."
+_DIAGNOSIS = "The operator reads the cause of an exit from the termination message."
+#: Users cannot set these on the operator's containers. Each value explains why, or is "".
+_RESERVED_CONTAINER_FIELDS = {
+    **dict.fromkeys(("command", "args", "workingDir", "image", "resources", "ports", "restartPolicy"), ""),
+    **dict.fromkeys(("startupProbe", "livenessProbe", "readinessProbe"), _PROBES),
+    **dict.fromkeys(("terminationMessagePath", "terminationMessagePolicy"), _DIAGNOSIS),
+}
+#: A null value may remove these lists. The other lists with a merge key hold entries that the pod needs.
+_OPTIONAL_LISTS = ("initContainers", "ephemeralContainers", "imagePullSecrets", "hostAliases")
 
 
 def overlay_of(template: PodTemplate) -> Manifest:
@@ -137,13 +137,21 @@ def container_patch(template: PodTemplate, name: str) -> Manifest:
     return {}
 
 
-def template_problems(template: PodTemplate, path: str, *, container: str, volumes: Collection[str]) -> list[str]:
-    """Return one message for each reason why the template of proxy or helper pods cannot be used.
+def template_problems(
+    template: PodTemplate,
+    path: str,
+    *,
+    container: str,
+    volumes: Collection[str],
+    alternatives: Mapping[str, str] | None = None,
+) -> list[str]:
+    """Return one message for each reason why a user's template cannot be used.
 
     Args:
         path: The path of the template in its object, such as `spec.proxy.podTemplate`.
         container: The name by which the template refers to the operator's containers.
         volumes: The names of the operator's volumes.
+        alternatives: By reserved container field, the fields of the spec that serve its purpose.
     """
     if template.is_too_large:
         return [POD_TEMPLATE_LIMIT.describe(path)]
@@ -152,15 +160,17 @@ def template_problems(template: PodTemplate, path: str, *, container: str, volum
     keys = (*template.metadata.get("labels", {}), *template.metadata.get("annotations", {}))
     reserved = [f"key {key} in {path}.metadata" for key in keys if _is_reserved(key)]
     reserved += [f"field {path}.spec.{field}" for field in _RESERVED_POD_FIELDS if field in pod]
-    reserved += [f"field {own_path}.{field}" for field in _RESERVED_CONTAINER_FIELDS if field in own_container]
     reserved += [
         f"volume {volume['name']} in {path}.spec.volumes"
         for volume in keyed_items(pod.get("volumes"), "name")
         if volume["name"] in volumes
     ]
     problems = [f"The {subject} is managed by the operator. Remove it." for subject in reserved]
-    if "resources" in own_container:
-        problems.append(f"The field {own_path}.resources is not supported. Use {path.rpartition('.')[0]}.resources.")
+    alternatives = {"resources": f"{path.rpartition('.')[0]}.resources", **(alternatives or {})}
+    for field, cause in _RESERVED_CONTAINER_FIELDS.items():
+        if field in own_container:
+            advice = f"Use {alternatives[field]}." if field in alternatives else "Remove it."
+            problems.append(sentences(f"The field {own_path}.{field} is managed by the operator.", cause, advice))
     problems += merge_key_problems(f"{path}.spec", _keyed_lists(pod))
     problems += merge_key_problems(own_path, _keyed_lists(own_container))
     problems += [
@@ -174,8 +184,9 @@ def template_problems(template: PodTemplate, path: str, *, container: str, volum
 
 
 def _keyed_lists(fields: Mapping[str, Any]) -> Manifest:
-    return {name: items for name, items in fields.items() if name in MERGE_KEYS}
+    skipped = {*_RESERVED_CONTAINER_FIELDS, *(name for name in _OPTIONAL_LISTS if fields.get(name) is None)}
+    return {name: items for name, items in fields.items() if name in MERGE_KEYS and name not in skipped}
 
 
 def _is_reserved(key: str) -> bool:
-    return key in object_labels("") or key.startswith(f"{GROUP}/")
+    return key in object_labels("") or key in STATEFUL_SET_LABELS or key.startswith(f"{GROUP}/")

@@ -13,7 +13,6 @@ from etcd_operator.controllers.cluster.resources.applied import (
     record_annotations,
     with_extra_metadata,
 )
-from etcd_operator.controllers.cluster.resources.overlay import CONTROLLER_LABELS
 from etcd_operator.core.etcd.config import etcd_command
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import merge
@@ -33,7 +32,7 @@ from etcd_operator.core.kube.names import (
     selector_labels,
 )
 from etcd_operator.core.kube.pod_security import restricted_container, restricted_pod
-from etcd_operator.core.kube.pod_template import overlay_of
+from etcd_operator.core.kube.pod_template import STATEFUL_SET_LABELS, overlay_of
 
 #: The upstream etcd image defines no user.
 ETCD_UID = 65532
@@ -86,7 +85,7 @@ def member_pod(applied: AppliedCluster, old: Manifest) -> Manifest:
     template = stateful_set(applied)["spec"]["template"]
     identity = old["metadata"]
     name = identity["name"]
-    labels = {key: value for key, value in identity.get("labels", {}).items() if key in CONTROLLER_LABELS}
+    labels = {key: value for key, value in identity.get("labels", {}).items() if key in STATEFUL_SET_LABELS}
     # blockOwnerDeletion would require the permission to update the StatefulSet's finalizers.
     owners = [{**owner, "blockOwnerDeletion": False} for owner in identity.get("ownerReferences", ())]
     volumes = template["spec"]["volumes"]

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from etcd_operator.api.pods import PodTemplate
 from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.kube.merge import merge
@@ -32,6 +33,10 @@ BASE: dict[str, Any] = {
 def merged(overlay: dict[str, Any]) -> dict[str, Any]:
     result: dict[str, Any] = merge(BASE, overlay)
     return result
+
+
+def problems_of(overlay: dict[str, Any], version: str = "3.7.3") -> list[str]:
+    return overlay_problems(PodTemplate.model_validate(overlay), version)
 
 
 def test_an_empty_overlay_changes_nothing() -> None:
@@ -97,14 +102,14 @@ def test_custom_affinity_keeps_default_anti_affinity() -> None:
 @pytest.mark.parametrize(
     ("overlay", "problem"),
     [
-        ({"metadata": {"labels": {"app.kubernetes.io/name": "x"}}}, "The label app.kubernetes.io/name in"),
-        ({"metadata": {"labels": {"externaletcd.io/serving": "true"}}}, "The label externaletcd.io/serving in"),
-        ({"metadata": {"annotations": {"externaletcd.io/x": "1"}}}, "The annotation externaletcd.io/x in"),
+        ({"metadata": {"labels": {"app.kubernetes.io/name": "x"}}}, "The key app.kubernetes.io/name in"),
+        ({"metadata": {"labels": {"externaletcd.io/serving": "true"}}}, "The key externaletcd.io/serving in"),
+        ({"metadata": {"annotations": {"externaletcd.io/x": "1"}}}, "The key externaletcd.io/x in"),
         ({"spec": {"hostNetwork": True}}, "spec.podTemplate.spec.hostNetwork is managed"),
         ({"spec": {"restartPolicy": "Never"}}, "restartPolicy is managed"),
         (
             {"spec": {"volumes": [{"name": "data", "emptyDir": {}}]}},
-            "data in spec.podTemplate.spec.volumes is reserved",
+            "data in spec.podTemplate.spec.volumes is managed",
         ),
         ({"spec": {"containers": [{"name": "etcd", "command": ["sh"]}]}}, "containers[etcd].command is managed"),
         ({"spec": {"containers": [{"name": "etcd", "args": []}]}}, "containers[etcd].args is managed"),
@@ -112,19 +117,22 @@ def test_custom_affinity_keeps_default_anti_affinity() -> None:
         ({"spec": {"containers": [{"name": "etcd", "livenessProbe": {}}]}}, "livenessProbe is managed"),
         ({"spec": {"containers": [{"name": "etcd", "env": [{"name": "POD_NAME"}]}]}}, "variable POD_NAME in"),
         ({"spec": {"containers": [{"name": "etcd", "ports": [{"containerPort": 2379}]}]}}, "etcd].ports is managed"),
+        ({"spec": {"nodeName": "a"}}, "spec.podTemplate.spec.nodeName is managed"),
+        ({"spec": {"volumes": None}}, "spec.volumes must be a list"),
+        ({"spec": {"initContainers": [{"name": "setup"}]}}, "initContainers has no image"),
         ({"spec": {"containers": 5}}, "spec.containers must be a list of objects, each with a name"),
         ({"spec": {"volumes": [{"name": ["a"]}]}}, "spec.volumes must be a list of objects, each with a name"),
         ({"spec": {"containers": [{"name": "etcd", "env": 5}]}}, "containers[etcd].env must be a list"),
         ({"spec": {"containers": [{"name": "etcd", "volumeMounts": None}]}}, "each with a mountPath"),
-        ({"metadata": {"labels": {"controller-revision-hash": "x"}}}, "The label controller-revision-hash in"),
-        ({"spec": {"containers": [{"name": "etcd-server", "env": []}]}}, "runs etcd, name it etcd"),
+        ({"metadata": {"labels": {"controller-revision-hash": "x"}}}, "The key controller-revision-hash in"),
+        ({"spec": {"containers": [{"name": "etcd-server", "env": []}]}}, "add a container named etcd"),
         ({"spec": {"containers": [{"name": "etcd"}, {"name": "etcd"}]}}, "2 entries with the name etcd"),
         ({"spec": {"containers": [{"name": "etcd", "terminationMessagePolicy": "File"}]}}, "cause of an exit"),
         ({"spec": {"containers": [{"name": "etcd", "resources": {}}]}}, "Use spec.resources"),
     ],
 )
 def test_invalid_overlay_is_rejected_with_field_name(overlay: dict[str, Any], problem: str) -> None:
-    problems = overlay_problems(overlay, "3.7.3")
+    problems = problems_of(overlay)
     assert len(problems) == 1
     assert problem in problems[0]
 
@@ -137,10 +145,11 @@ def test_invalid_overlay_is_rejected_with_field_name(overlay: dict[str, Any], pr
         {"spec": {"containers": [{"name": "shipper", "image": "x", "command": ["sh"]}]}},
         {"spec": {"containers": [{"name": "etcd", "env": [{"name": "GOMEMLIMIT", "value": "1GiB"}]}]}},
         {"spec": {"volumes": [{"name": "logs", "emptyDir": {}}], "serviceAccountName": "etcd"}},
+        {"spec": {"imagePullSecrets": None}},
     ],
 )
 def test_other_fields_are_allowed(overlay: dict[str, Any]) -> None:
-    assert overlay_problems(overlay, "3.7.3") == []
+    assert problems_of(overlay) == []
 
 
 @given(
@@ -148,7 +157,7 @@ def test_other_fields_are_allowed(overlay: dict[str, Any]) -> None:
     | st.dictionaries(NAMES, ANYTHING, max_size=3).map(lambda etcd: {"containers": [{**etcd, "name": "etcd"}]})
 )
 def test_arbitrary_overlay_does_not_raise(spec: dict[str, Any]) -> None:
-    overlay_problems({"spec": spec}, "3.7.3")
+    problems_of({"spec": spec})
     stateful_set(make_applied(podTemplate={"spec": spec}))
 
 
@@ -163,7 +172,7 @@ def test_arbitrary_overlay_does_not_raise(spec: dict[str, Any]) -> None:
     ],
 )
 def test_etcd_variable_is_rejected_with_the_field_to_use(version: str, variable: str, advice: str) -> None:
-    (problem,) = overlay_problems({"spec": {"containers": [{"name": "etcd", "env": [{"name": variable}]}]}}, version)
+    (problem,) = problems_of({"spec": {"containers": [{"name": "etcd", "env": [{"name": variable}]}]}}, version)
     assert f"etcd ignores the variable {variable}" in problem
     assert advice in problem
 
@@ -174,4 +183,4 @@ def test_etcd_variable_is_rejected_with_the_field_to_use(version: str, variable:
 def test_variable_that_has_an_effect_is_allowed(container: str, variable: str) -> None:
     image = {} if container == "etcd" else {"image": "x"}
     overlay = {"spec": {"containers": [{"name": container, "env": [{"name": variable}], **image}]}}
-    assert overlay_problems(overlay, "3.7.3") == []
+    assert problems_of(overlay) == []

@@ -106,7 +106,6 @@ def rendering_changes(applied: AppliedCluster) -> list[str]:
 
 def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
     """Return one message for each error in the spec that the CRD's validation cannot detect."""
-    overlay = spec.pod_template.model_dump(by_alias=True, exclude_none=True, mode="json")
     extra = spec.options.extra
     if TOO_LARGE in extra:
         option_problems = [EXTRA_OPTIONS_LIMIT.describe("spec.options.extra")]
@@ -114,7 +113,7 @@ def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
         option_problems = check_extra(spec.version, extra)
     return [
         *option_problems,
-        *overlay_problems(overlay, spec.version),
+        *overlay_problems(spec.pod_template, spec.version),
         *proxy_template_problems(spec.proxy),
         *cluster_helper_problems(spec),
         *window_problems(spec),
