@@ -121,16 +121,12 @@ def member_settings(
     options: Options,
 ) -> dict[str, Any]:
     """Return the part of a member's file that does not depend on the member list. A change needs a restart."""
-    settings: dict[str, Any] = {
+    return {
         **_urls(peer_url, client_url, options, tls_peer=tls_peer, tls_client=tls_client),
         "strict-reconfig-check": True,
         **_security(version, peer_common_name, tls_peer=tls_peer, tls_client=tls_client),
-        **_user_settings(options),
-        **_defaults_and_extra(version, options.extra),
+        **_common_settings(version, options),
     }
-    if minor_number(version) >= MULTIPLE_LEARNERS_VERSION:
-        settings["max-learners"] = MAX_LEARNERS
-    return settings
 
 
 def recovery_file(
@@ -155,16 +151,14 @@ def recovery_file(
         "initial-cluster-state": "existing",
         "initial-cluster-token": token,
         "force-new-cluster": True,
-        **_user_settings(options),
-        **_defaults_and_extra(version, options.extra),
+        **_common_settings(version, options),
     }
-    if minor_number(version) >= MULTIPLE_LEARNERS_VERSION:
-        settings["max-learners"] = MAX_LEARNERS
     return _render(settings)
 
 
 def _render(settings: Mapping[str, Any], comment: Sequence[str] = ()) -> str:
-    return "\n".join([*comment, *(f"{key}: {_yaml(value)}" for key, value in settings.items())]) + "\n"
+    """Encode the values as JSON, which is valid YAML and keeps strings unambiguous."""
+    return "\n".join([*comment, *(f"{key}: {json.dumps(value)}" for key, value in settings.items())]) + "\n"
 
 
 _BOOTSTRAP_GUARD_COMMENT = (
@@ -172,11 +166,6 @@ _BOOTSTRAP_GUARD_COMMENT = (
     "# directory is empty, etcd exits instead of rejoining without its previous votes and log entries.",
     "# data-dir leads through member/wal, so that etcd does not take an inaccessible log for a missing one.",
 )
-
-
-def _yaml(value: Any) -> str:
-    """Encode a value as JSON, which is valid YAML and keeps strings unambiguous."""
-    return json.dumps(value)
 
 
 def _urls(peer_url: str, client_url: str, options: Options, *, tls_peer: bool, tls_client: bool) -> dict[str, str]:
@@ -235,7 +224,8 @@ def _tls_files(side: str) -> dict[str, Any]:
     }
 
 
-def _user_settings(options: Options) -> dict[str, Any]:
+def _common_settings(version: str, options: Options) -> dict[str, Any]:
+    """Return the settings that a member also has during a quorum recovery."""
     settings = {
         "quota-backend-bytes": options.quota_bytes,
         "heartbeat-interval": options.heartbeat_ms,
@@ -243,6 +233,8 @@ def _user_settings(options: Options) -> dict[str, Any]:
         "snapshot-count": options.snapshot_count,
         "auto-compaction-mode": options.auto_compaction_mode,
         "auto-compaction-retention": options.auto_compaction_retention,
+        **_defaults_and_extra(version, options.extra),
+        "max-learners": MAX_LEARNERS if minor_number(version) >= MULTIPLE_LEARNERS_VERSION else None,
     }
     return {key: value for key, value in settings.items() if value is not None}
 
