@@ -19,7 +19,7 @@ from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, CONFIGMAPS, ETCDCLUSTERS, SECRETS
-from etcd_operator.controllers.cluster.observe.bindings import find_accepted_bindings
+from etcd_operator.controllers.cluster.observe.bindings import accepted_bindings, list_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
 from etcd_operator.controllers.cluster.state.deletion import (
     has_delete_policy,
@@ -61,7 +61,7 @@ class ClusterFinalizer:
 
     async def must_wait(self, raw: Manifest) -> bool:
         """Whether a binding still uses the deleted EtcdCluster, and its namespace is not terminating."""
-        if not await find_accepted_bindings(self._cache, self._watch_namespaces, raw, refresh=True):
+        if not accepted_bindings(await list_bindings(self._cache, self._watch_namespaces, raw, refresh=True), raw):
             return False
         # A terminating namespace deletes the in-use ConfigMap. While it exists, there is no need to ask.
         namespace = raw["metadata"]["namespace"]

@@ -7,10 +7,7 @@ or still use the URL of a removed member.
 import re
 from collections.abc import Callable, Sequence
 
-import structlog
-
 from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
-from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.state.deletion import is_accepted
 from etcd_operator.controllers.cluster.state.observation import Objects, ObservedBinding
 from etcd_operator.core.apiserver.identity import BindingIdentity, client_secret_of
@@ -18,32 +15,32 @@ from etcd_operator.core.kube.names import Manifest, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
 
-log = structlog.get_logger(__name__)
+
+async def list_bindings(
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
+) -> ListedBindings:
+    """List the bindings that may use the cluster. Raises `KubeError`.
+
+    Args:
+        watch_namespaces: The namespaces that the operator watches. Empty means all.
+        refresh: Whether to read from the API server instead of the cache.
+    """
+    location = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
+    return await cache.list_bindings(binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
 
 
-async def find_outdated_bindings(
-    cache: WatchCache,
-    watch_namespaces: Sequence[str],
-    cluster: Manifest,
-    *,
-    trusted: bytes,
-    objects: Objects,
-    refresh: bool,
-) -> tuple[str, ...]:
+def outdated_bindings(listed: ListedBindings, cluster: Manifest, trusted: bytes, objects: Objects) -> tuple[str, ...]:
     """Return, as "namespace/name", the cluster's configured bindings that do not yet trust the CA bundle.
 
     Manual bindings are skipped, because the operator cannot observe what they trust. Bindings in namespaces that are
     no longer allowed are also skipped, because the new CA is what revokes their access.
 
     Args:
-        watch_namespaces: The namespaces that the operator watches. Empty means all.
         trusted: The CA bundle, as PEM.
         objects: The cluster's objects. A kubeadm binding is also outdated until all its nodes have the current client
             certificate, because an older one stops working with the new CA.
-        refresh: Whether to read from the API server instead of the cache.
     """
     ca_digest = ca_bundle_digest(trusted)
-    listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
     outdated = [f"{namespace}/*" for namespace in listed.oversized]
     for binding in map(KubeObject, listed.items):
         certificate = certificate_digest(objects.secret_data(client_secret_of(cluster, binding.raw)))
@@ -52,19 +49,11 @@ async def find_outdated_bindings(
     return tuple(sorted(outdated))
 
 
-async def list_allowed_bindings(
-    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
-) -> tuple[ObservedBinding, ...] | None:
-    """Return the readable bindings, or None if the request failed.
+def bindings_by_priority(listed: ListedBindings) -> tuple[ObservedBinding, ...]:
+    """Sort the readable bindings. If two request overlapping key prefixes, the earlier one in the result wins.
 
-    If two bindings request overlapping key prefixes, the earlier one in the result wins. Bindings that have published
-    their API server's arguments come first, and each group is sorted oldest first.
+    Bindings that have published their API server's arguments come first, and each group is sorted oldest first.
     """
-    try:
-        listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
-    except KubeError as error:
-        log.info("bindings.list_failed", error=str(error))
-        return None
     by_age = sorted(map(KubeObject, listed.items), key=lambda binding: (binding.created_at, binding.uid))
     bindings = (
         ObservedBinding(identity=BindingIdentity.of(binding.raw), has_reservation=bool(binding.status.get("arguments")))
@@ -73,39 +62,20 @@ async def list_allowed_bindings(
     return tuple(sorted(bindings, key=lambda binding: not binding.has_reservation))
 
 
-async def list_etcd_server_urls(
-    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
-) -> frozenset[str] | None:
+def etcd_server_urls(listed: ListedBindings) -> frozenset[str] | None:
     """Return the etcd URLs in the desired or running arguments of the cluster's API servers, or None if unknown."""
-    try:
-        listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
-    except KubeError as error:
-        log.info("bindings.list_failed", error=str(error))
-        return None
     if listed.oversized or listed.forbidden:
         return None
     return frozenset(url for raw in listed.items for url in _server_urls(KubeObject(raw).status))
 
 
-async def find_active_bindings(
-    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
-) -> tuple[str, ...]:
-    """Return, as "namespace/name", the bindings whose API servers may be running against the cluster.
-
-    A namespace whose bindings cannot be read is returned as "namespace/*".
-    """
-    listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+def active_bindings(listed: ListedBindings) -> tuple[str, ...]:
+    """Name the bindings whose API servers may be running against the cluster."""
     return _name_bindings(listed, _is_active)
 
 
-async def find_accepted_bindings(
-    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
-) -> tuple[str, ...]:
-    """Return, as "namespace/name", the bindings that a deletion of the cluster waits for.
-
-    A namespace whose bindings cannot be read is returned as "namespace/*".
-    """
-    listed = await _list_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+def accepted_bindings(listed: ListedBindings, cluster: Manifest) -> tuple[str, ...]:
+    """Name the bindings that a deletion of the cluster waits for."""
     return _name_bindings(listed, lambda binding: is_accepted(binding, KubeObject(cluster)))
 
 
@@ -126,13 +96,6 @@ def _is_active(binding: KubeObject) -> bool:
     is_workload = "manual" not in target and "kubeadm" not in target
     is_stopped = is_workload and status.get("readyInstances") == "0/0" and not status.get("instances")
     return bool(status.get("arguments")) and not is_stopped
-
-
-async def _list_bindings(
-    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
-) -> ListedBindings:
-    location = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
-    return await cache.list_bindings(binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
 
 
 def _server_urls(status: Manifest) -> set[str]:

@@ -7,7 +7,7 @@ import structlog
 from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, PODS
-from etcd_operator.controllers.cluster.observe.bindings import find_active_bindings
+from etcd_operator.controllers.cluster.observe.bindings import active_bindings, list_bindings
 from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.state.observation import ClusterConsumers
 from etcd_operator.core.helper.pod import Purpose
@@ -32,12 +32,12 @@ async def read_consumers(
         return backup.name if is_running and backup.spec["clusterRef"]["name"] == inventory.names.name else None
 
     try:
-        bindings = await find_active_bindings(cache, watch_namespaces, inventory.raw, refresh=refresh)
+        bindings = await list_bindings(cache, watch_namespaces, inventory.raw, refresh=refresh)
         backups = await (kube if refresh else cache).scan(ETCDBACKUPS, inventory.names.namespace, name_if_running)
     except KubeError as error:
         log.warning("cluster.consumers_list_failed", error=str(error))
         return None
-    return ClusterConsumers(bindings=bindings, backups=tuple(sorted(backups)))
+    return ClusterConsumers(bindings=active_bindings(bindings), backups=tuple(sorted(backups)))
 
 
 async def is_backup_running(cache: WatchCache, names: Names) -> bool:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
+from etcd_operator.clients.kube.cache import ListedBindings
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
@@ -138,10 +139,8 @@ class Observer:
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
         if tracks_bindings(inventory.cluster):
-            allowed = await bindings.list_allowed_bindings(
-                self._cache, self._watch_namespaces, inventory.raw, refresh=refresh
-            )
-            observed = replace(observed, bindings=allowed)
+            listed = await self._list_bindings(inventory, refresh=refresh)
+            observed = replace(observed, bindings=bindings.bindings_by_priority(listed) if listed else None)
         return await self._with_hashes(inventory, await self._with_auth(inventory, observed))
 
     async def _with_auth(self, inventory: Inventory, observed: Observation) -> Observation:
@@ -187,29 +186,26 @@ class Observer:
         answers = await self._members.query(inventory)
         return Responses(answers, self._clock.monotonic())
 
-    async def _find_accepted_bindings(self, inventory: Inventory, *, refresh: bool) -> tuple[str, ...] | None:
-        """Read from the cache unless the cluster has the finalizer, because only its removal needs certainty."""
-        is_live = refresh and CLUSTER_FINALIZER in inventory.cluster.metadata.finalizers
+    async def _list_bindings(self, inventory: Inventory, *, refresh: bool) -> ListedBindings | None:
+        """Return None if the request failed."""
         try:
-            return await bindings.find_accepted_bindings(
-                self._cache, self._watch_namespaces, inventory.raw, refresh=is_live
-            )
+            return await bindings.list_bindings(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)
         except KubeError as error:
             log.info("bindings.list_failed", error=str(error))
             return None
+
+    async def _find_accepted_bindings(self, inventory: Inventory, *, refresh: bool) -> tuple[str, ...] | None:
+        """Read from the cache unless the cluster has the finalizer, because only its removal needs certainty."""
+        is_live = refresh and CLUSTER_FINALIZER in inventory.cluster.metadata.finalizers
+        listed = await self._list_bindings(inventory, refresh=is_live)
+        return bindings.accepted_bindings(listed, inventory.raw) if listed else None
 
     async def _find_outdated_bindings(self, inventory: Inventory, *, refresh: bool) -> tuple[str, ...]:
         ca = parse_stored_ca("client", inventory.objects.secret_data(inventory.names.client_ca))
         if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
             return ()
-        return await bindings.find_outdated_bindings(
-            self._cache,
-            self._watch_namespaces,
-            inventory.raw,
-            trusted=ca.trust_bundle,
-            objects=inventory.objects,
-            refresh=refresh,
-        )
+        listed = await bindings.list_bindings(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)
+        return bindings.outdated_bindings(listed, inventory.raw, ca.trust_bundle, inventory.objects)
 
     async def _read_nodes(self, inventory: Inventory) -> tuple[Node, ...] | None:
         """Return the nodes that were read with the objects, or retry if that read failed."""
@@ -221,4 +217,5 @@ class Observer:
         members = {member for service in objects.services if (member := inventory.names.member_of_service(service))}
         if not members or (access.member_exposure == "NodePort" and members <= objects.pods.keys()):
             return None
-        return await bindings.list_etcd_server_urls(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)
+        listed = await self._list_bindings(inventory, refresh=refresh)
+        return bindings.etcd_server_urls(listed) if listed else None

@@ -7,14 +7,15 @@ from typing import Any, cast
 
 import pytest
 
-from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
+from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, Resource
 from etcd_operator.controllers.cluster.observe.bindings import (
-    find_active_bindings,
-    find_outdated_bindings,
-    list_etcd_server_urls,
+    active_bindings,
+    etcd_server_urls,
+    list_bindings,
+    outdated_bindings,
 )
 from etcd_operator.controllers.cluster.state.observation import Objects
 from etcd_operator.core.apiserver.identity import client_secret_of
@@ -33,8 +34,9 @@ def with_certificate(secret: str) -> Objects:
 OBJECTS = with_certificate("a-client")
 
 
-def without_watch(list_objects: object) -> WatchCache:
-    return WatchCache(cast(Kube, SimpleNamespace(list=list_objects)))
+def read(list_objects: object, *watch_namespaces: str) -> ListedBindings:
+    cache = WatchCache(cast(Kube, SimpleNamespace(list=list_objects)))
+    return asyncio.run(list_bindings(cache, watch_namespaces, CLUSTER, refresh=True))
 
 
 def binding(name: str = "b", namespace: str = "ns", *, reference: Manifest | None = None, **status: Any) -> Manifest:
@@ -85,37 +87,22 @@ def test_configured_bindings_without_new_ca_are_reported(found: Manifest, expect
         assert resource == APISERVERBINDINGS
         return [found] if found["metadata"]["namespace"] == namespace else []
 
-    cache = without_watch(listed)
-    assert (
-        asyncio.run(find_outdated_bindings(cache, (), CLUSTER, trusted=b"new", objects=OBJECTS, refresh=True))
-        == expected
-    )
+    assert outdated_bindings(read(listed), CLUSTER, b"new", OBJECTS) == expected
 
 
-async def test_confined_nodes_are_compared_with_their_own_certificate() -> None:
+def test_confined_nodes_are_compared_with_their_own_certificate() -> None:
     nodes = binding("nodes", arguments=["--x"], caBundleDigest=NEW, certificateDigest=NEWEST)
     cluster = {"metadata": CLUSTER["metadata"], "spec": {"accessControl": {"enabled": True}}}
-
-    async def listed(resource: Resource, namespace: str | None) -> list[Manifest]:
-        return [nodes]
-
-    async def find(objects: Objects) -> tuple[str, ...]:
-        cache = without_watch(listed)
-        return await find_outdated_bindings(cache, (), cluster, trusted=b"new", objects=objects, refresh=True)
-
-    assert await find(with_certificate(client_secret_of(cluster, nodes))) == ()
-    assert await find(OBJECTS) == ("ns/nodes",)
+    listed = ListedBindings(items=[nodes])
+    assert outdated_bindings(listed, cluster, b"new", with_certificate(client_secret_of(cluster, nodes))) == ()
+    assert outdated_bindings(listed, cluster, b"new", OBJECTS) == ("ns/nodes",)
 
 
 def test_forbidden_namespace_does_not_block_rotation() -> None:
     async def refused(resource: Resource, namespace: str | None) -> list[Manifest]:
         raise Forbidden(status=403, reason="Forbidden", message="no", details={}, request="list")
 
-    cache = without_watch(refused)
-    assert (
-        asyncio.run(find_outdated_bindings(cache, ("ns",), CLUSTER, trusted=b"new", objects=OBJECTS, refresh=True))
-        == ()
-    )
+    assert outdated_bindings(read(refused, "ns"), CLUSTER, b"new", OBJECTS) == ()
 
 
 def test_servers_are_collected_from_allowed_bindings_of_the_cluster() -> None:
@@ -126,12 +113,11 @@ def test_servers_are_collected_from_allowed_bindings_of_the_cluster() -> None:
     bindings = {"ns": [binding(arguments=arguments, instances=running), binding("new")], "other": ignored}
     bindings["stranger"] = [binding(namespace="stranger", reference={"name": "a", "namespace": "ns"}, arguments=forged)]
 
-    async def list_bindings(resource: Resource, namespace: str | None) -> list[Manifest]:
+    async def list_objects(resource: Resource, namespace: str | None) -> list[Manifest]:
         assert resource == APISERVERBINDINGS
         return bindings[str(namespace)]
 
-    cache = without_watch(list_bindings)
-    assert asyncio.run(list_etcd_server_urls(cache, (*bindings,), CLUSTER, refresh=True)) == frozenset(
+    assert etcd_server_urls(read(list_objects, *bindings)) == frozenset(
         {
             "https://192.0.2.1:30000",
             "https://192.0.2.1:30001",
@@ -140,14 +126,13 @@ def test_servers_are_collected_from_allowed_bindings_of_the_cluster() -> None:
     )
 
 
-@pytest.mark.parametrize("kind", [Forbidden, Unavailable])
-def test_unreadable_namespace_makes_server_list_unknown(kind: type[KubeError]) -> None:
+def test_forbidden_namespace_makes_server_list_unknown() -> None:
     async def refused(resource: Resource, namespace: str | None) -> list[Manifest]:
         if namespace == "ns":
             return [binding(arguments=["--etcd-servers=https://192.0.2.1:30000"])]
-        raise kind(status=0, reason="x", message="no", details={}, request="list")
+        raise Forbidden(status=403, reason="Forbidden", message="no", details={}, request="list")
 
-    assert asyncio.run(list_etcd_server_urls(without_watch(refused), ("ns", "other"), CLUSTER, refresh=True)) is None
+    assert etcd_server_urls(read(refused, "ns", "other")) is None
 
 
 @pytest.mark.parametrize(
@@ -165,5 +150,4 @@ def test_binding_is_active_unless_its_api_servers_are_known_to_be_stopped(found:
     async def list_objects(resource: Resource, namespace: str | None, **options: Any) -> list[Manifest]:
         return [found] if namespace in (None, "ns") else []
 
-    active = asyncio.run(find_active_bindings(without_watch(list_objects), (), CLUSTER, refresh=True))
-    assert bool(active) == is_active
+    assert bool(active_bindings(read(list_objects))) == is_active
