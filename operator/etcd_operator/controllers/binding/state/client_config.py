@@ -3,7 +3,6 @@
 `plan.rules` decides whether it is safe to apply.
 """
 
-import hashlib
 import json
 from collections.abc import Mapping
 from contextlib import suppress
@@ -16,7 +15,7 @@ from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.task import PKI_FOLDER, tls_identity
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
-from etcd_operator.core.kube.compare import is_satisfied
+from etcd_operator.core.kube.compare import digest, is_satisfied
 from etcd_operator.core.kube.names import CLIENT_OF, GROUP, Manifest, Names
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.pki.inspection import ca_bundle_digest
@@ -41,8 +40,6 @@ PREVIOUS_CONFIG_ANNOTATION = f"{GROUP}/previous-etcd-config"
 #: compaction takes over.
 COMPACTION_FLAG = "etcd-compaction-interval"
 
-_FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EtcdClientConfig:
@@ -65,8 +62,7 @@ class EtcdClientConfig:
     @property
     def digest(self) -> str:
         """A hash of the entire configuration."""
-        payload = json.dumps([dict(self.flags), self.secret, self.ca_digest, self.client_of], sort_keys=True)
-        return hashlib.sha256(payload.encode()).hexdigest()[:16]
+        return digest([dict(self.flags), self.secret, self.ca_digest, self.client_of])
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -88,7 +84,7 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
         servers=servers,
         flags={
             "etcd-servers": ",".join(servers),
-            **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in _FILES.items()},
+            **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in task.TLS_FILES_BY_FLAG.items()},
             "etcd-prefix": observed.binding.spec.prefix,
             **({COMPACTION_FLAG: "0"} if observed.is_confined else {}),
         },
