@@ -28,6 +28,7 @@ from etcd_operator.core.kube.names import (
     MANAGED_BY_LABEL,
     MANAGER,
     Manifest,
+    client_labels,
     cluster_of_binding,
 )
 from etcd_operator.core.kube.views import KubeObject
@@ -142,7 +143,7 @@ class ServedData:
 
 
 def is_record(config_map: KubeObject) -> bool:
-    """Whether a ConfigMap with the `record_labels` has `ServedData`, and is not a marker."""
+    """Whether a ConfigMap with the `client_labels` has `ServedData`, and is not a marker."""
     return config_map.name.startswith(_RECORD_PREFIX)
 
 
@@ -166,13 +167,8 @@ def marked_tenant(config_map: KubeObject) -> str | None:
     return tenant
 
 
-def record_labels(namespace: str, cluster: str) -> dict[str, str]:
-    """Return the labels that select the records and markers of an EtcdCluster."""
-    return {CLIENT_CLUSTER: cluster, CLIENT_NAMESPACE: namespace}
-
-
 def _config_map(namespace: str, name: str, cluster: tuple[str, str], data: Mapping[str, str]) -> Manifest:
-    labels = {MANAGED_BY_LABEL: MANAGER, **record_labels(*cluster)}
+    labels = {MANAGED_BY_LABEL: MANAGER, **client_labels(*cluster)}
     metadata = {"name": name, "namespace": namespace, "labels": labels}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": dict(data)}
 

@@ -445,3 +445,8 @@ def etcdctl_labels(cluster: str) -> dict[str, str]:
 def object_labels(cluster: str) -> dict[str, str]:
     """Return the labels for a cluster's objects, which the operator's watches select on."""
     return {**selector_labels(cluster), MANAGED_BY_LABEL: MANAGER}
+
+
+def client_labels(namespace: str, cluster: str) -> dict[str, str]:
+    """Return the labels that refer to an EtcdCluster from any namespace. See `CLIENT_CLUSTER`."""
+    return {CLIENT_CLUSTER: cluster, CLIENT_NAMESPACE: namespace}

@@ -17,7 +17,6 @@ import structlog
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, LeadershipLost, NotFound
-from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, CONFIGMAPS, ETCDCLUSTERS, SECRETS
 from etcd_operator.controllers.cluster.observe.bindings import accepted_bindings, list_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
@@ -38,7 +37,6 @@ from etcd_operator.core.kube.names import (
     Names,
 )
 from etcd_operator.core.kube.views import KubeObject
-from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Context
 
 log = structlog.get_logger(__name__)
@@ -153,10 +151,10 @@ async def release_terminating_namespace(kube: Kube, namespace: str) -> bool:
 class CopiesFinalizer:
     """Deletes an EtcdCluster's Secret copies in other namespaces, then removes its finalizer."""
 
-    def __init__(self, kube: Kube, events: EventRecorder, clients: ClientObserver, clock: Clock) -> None:
-        self._kube = kube
-        self._clock = clock
-        self._events = events
+    def __init__(self, context: Context, clients: ClientObserver) -> None:
+        self._kube = context.kube
+        self._clock = context.clock
+        self._events = context.events
         self._clients = clients
         #: When the cleanup first failed, by EtcdCluster UID.
         self._failing_since: dict[str, float] = {}

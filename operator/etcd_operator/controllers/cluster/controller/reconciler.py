@@ -38,8 +38,9 @@ from etcd_operator.controllers.cluster.controller.polling import (
 from etcd_operator.controllers.cluster.execute.executor import AcceptedMutations, ClusterExecutor
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
+from etcd_operator.controllers.cluster.observe.members import Responses
 from etcd_operator.controllers.cluster.observe.objects import Inventory, PreviousRead
-from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
+from etcd_operator.controllers.cluster.observe.observer import Observer
 from etcd_operator.controllers.cluster.observe.template_check import TemplateCheck
 from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE, summarize
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome, Plan, RecordBootstrap, Step
@@ -142,11 +143,9 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._observer = Observer(context)
-        self._clients = ClientObserver(
-            context.kube, context.cache, namespaces=context.settings.watch_namespaces, clock=context.clock
-        )
+        self._clients = ClientObserver(context)
         self._finalizer = ClusterFinalizer(context)
-        self._copies_finalizer = CopiesFinalizer(context.kube, context.events, self._clients, context.clock)
+        self._copies_finalizer = CopiesFinalizer(context, self._clients)
         self._fleet = Fleet(context)
 
     async def sync(self, memory: ClusterMemory, raw: Manifest) -> Result:

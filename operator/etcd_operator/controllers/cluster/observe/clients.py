@@ -11,17 +11,15 @@ from dataclasses import replace
 import structlog
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.kube.cache import WatchCache
-from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge
 from etcd_operator.clients.kube.resources import NAMESPACES, SECRETS, Resource
 from etcd_operator.controllers.cluster.state.clients import accepts_copies, copies_in_spec, has_copies_finalizer
 from etcd_operator.controllers.cluster.state.observation import NamespacedName, ObservedClientSecrets
 from etcd_operator.controllers.cluster.state.records.cluster import owner_uids
-from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLIENT_UID, Manifest, Names
+from etcd_operator.core.kube.names import CLIENT_UID, Manifest, Names, client_labels
 from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.problem import sentences
-from etcd_operator.runtime.clock import SYSTEM_CLOCK, Clock
+from etcd_operator.runtime.controller import Context
 
 log = structlog.get_logger(__name__)
 
@@ -36,15 +34,13 @@ Key = tuple[str, str]
 
 
 class ClientObserver:
-    """Observes the clients of all clusters. `namespaces` are the watched namespaces; empty means all."""
+    """Observes the clients of all clusters."""
 
-    def __init__(
-        self, kube: Kube, cache: WatchCache, *, namespaces: tuple[str, ...], clock: Clock = SYSTEM_CLOCK
-    ) -> None:
-        self._kube = kube
-        self._watch_cache = cache
-        self._clock = clock
-        self._watch_namespaces: tuple[str | None, ...] = namespaces or (None,)
+    def __init__(self, context: Context) -> None:
+        self._kube = context.kube
+        self._watch_cache = context.cache
+        self._clock = context.clock
+        self._watch_namespaces: tuple[str | None, ...] = context.settings.watch_namespaces or (None,)
         #: The time and result of the last read, by kind, namespace and name.
         self._cache: dict[tuple[str, str | None, str], tuple[float, KubeObject | KubeError | None]] = {}
 
@@ -55,8 +51,6 @@ class ClientObserver:
         names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
         key = (names.namespace, names.name)
         applied = copies_in_spec(cluster, names)
-        if not cluster.spec.clients and not has_copies_finalizer(cluster):
-            return ObservedClientSecrets()
         observed = ObservedClientSecrets()
         if applied or has_copies_finalizer(cluster):
             copies, list_error = await self.list_copies(*key, cluster.metadata.uid, refresh=refresh)
@@ -96,7 +90,7 @@ class ClientObserver:
         cached, is_complete = self._watch_cache.find_copies(namespace, cluster, uid)
         if is_complete and not refresh:
             return cached
-        labels = _copy_labels(*cluster)
+        labels = client_labels(*cluster)
         try:
             return await self._kube.list(SECRETS, namespace, labels=labels, metadata_only=True, keep=is_own)
         except TooLarge:
@@ -170,10 +164,6 @@ class ClientObserver:
             result = previous if key in self._cache and error.retryable else error
         self._cache[key] = (now, result)
         return result
-
-
-def _copy_labels(namespace: str, name: str) -> dict[str, str]:
-    return {CLIENT_CLUSTER: name, CLIENT_NAMESPACE: namespace}
 
 
 def _describe_error(error: KubeError) -> str:

@@ -5,6 +5,7 @@ Requests go to pod IPs, so that the results do not depend on DNS.
 
 import asyncio
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from datetime import datetime
 
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
@@ -26,6 +27,14 @@ MEMBER_REQUEST_TIMEOUT_SECONDS, MEMBER_QUERY_BUDGET_SECONDS = 1.5, 3.5
 #: How long responsive members can have no leader before quorum counts as lost. An election after a leader failure takes
 #: one to two election timeouts, which default to one second.
 ELECTION_GRACE_SECONDS = 2.2
+
+
+@dataclass(frozen=True, slots=True)
+class Responses:
+    """The members' responses by name, and the monotonic time at which their query ended."""
+
+    answers: Mapping[str, MemberProbe]
+    answered_at: float
 
 
 class MemberObserver:
@@ -52,16 +61,18 @@ class MemberObserver:
             endpoints[name] = Endpoint(address=_address(ip, CLIENT_PORT), server_name=server_name, tls=client_identity)
         return endpoints
 
-    async def query(self, inventory: Inventory) -> Mapping[str, MemberProbe]:
-        """Query each running member for its status and its view of the cluster."""
+    async def query(self, inventory: Inventory, recent: Responses | None = None) -> Responses:
+        """Query each running member for its status and its view of the cluster, unless there are `recent` responses."""
+        if recent is not None:
+            return recent
         starting = {name for name, pod in inventory.objects.pods.items() if not pod.container("etcd").started}
         return await self.probe(self.endpoints(inventory), starting=starting, leaving=_removed_members(inventory))
 
     async def probe(
         self, endpoints: Mapping[str, Endpoint], *, starting: Collection[str] = (), leaving: Collection[str] = ()
-    ) -> Mapping[str, MemberProbe]:
+    ) -> Responses:
         """Query these members. See `probe_members` for the arguments."""
-        return await self._prober.members(
+        answers = await self._prober.members(
             self._etcd,
             endpoints,
             starting=starting,
@@ -70,6 +81,7 @@ class MemberObserver:
             election=ELECTION_GRACE_SECONDS,
             budget=MEMBER_QUERY_BUDGET_SECONDS,
         )
+        return Responses(answers, self._clock.monotonic())
 
     async def probe_tls(self, inventory: Inventory, now: datetime) -> dict[tuple[Side, str], Handshake]:
         """During a CA rotation, try a TLS handshake with every member, using a certificate from the newest CA."""

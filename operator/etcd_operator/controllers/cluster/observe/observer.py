@@ -6,7 +6,7 @@ Nodes, PersistentVolumes and restore data are read only when the cluster's state
 import asyncio
 import secrets
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import structlog
 
@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
 from etcd_operator.controllers.cluster.observe.ca_reservations import list_rival_reservations
 from etcd_operator.controllers.cluster.observe.consumers import is_backup_running, read_consumers
-from etcd_operator.controllers.cluster.observe.members import MemberObserver
+from etcd_operator.controllers.cluster.observe.members import MemberObserver, Responses
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import Inventory, ObjectObserver, PreviousRead
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
@@ -26,19 +26,11 @@ from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_scheduling
 from etcd_operator.controllers.cluster.state.observation import Node, Observation, Placement
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Endpoint, MemberProbe
+from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
 from etcd_operator.runtime.controller import Context
 
 log = structlog.get_logger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class Responses:
-    """The members' responses by name, and the monotonic time at which their query ended."""
-
-    answers: Mapping[str, MemberProbe]
-    answered_at: float
 
 
 class Observer:
@@ -75,12 +67,11 @@ class Observer:
 
     async def probe_members(self, endpoints: Mapping[str, Endpoint]) -> Responses:
         """Query these members without reading any object."""
-        answers = await self._members.probe(endpoints)
-        return Responses(answers, self._clock.monotonic())
+        return await self._members.probe(endpoints)
 
     async def query_again(self, inventory: Inventory, observed: Observation) -> Observation:
         """Replace everything in the observation that comes from the members' responses. This reads no object."""
-        responses = await self._query_members(inventory)
+        responses = await self._members.query(inventory)
         observed = replace(
             observed, answers=responses.answers, answered_at=responses.answered_at, hash_denial=None, restored_keys=None
         )
@@ -99,7 +90,7 @@ class Observer:
         consumers = await read_consumers(self._kube, self._cache, self._watch_namespaces, inventory, refresh=refresh)
         placements, responses, handshakes, outdated_bindings, nodes, server_urls = await asyncio.gather(
             self._read_placements(inventory, refresh=refresh),
-            self._query_members(inventory, recent),
+            self._members.query(inventory, recent),
             self._members.probe_tls(inventory, now),
             self._find_outdated_bindings(inventory, refresh=refresh),
             self._read_nodes(inventory),
@@ -179,12 +170,6 @@ class Observer:
         if status.bootstrap is None and not any(diagnose_scheduling(name, pod) for name, pod in pods):
             return {}
         return await self._placements.observe(inventory.names, inventory.objects, refresh=refresh)
-
-    async def _query_members(self, inventory: Inventory, recent: Responses | None = None) -> Responses:
-        if recent is not None:
-            return recent
-        answers = await self._members.query(inventory)
-        return Responses(answers, self._clock.monotonic())
 
     async def _list_bindings(self, inventory: Inventory, *, refresh: bool) -> ListedBindings | None:
         """Return None if the request failed."""

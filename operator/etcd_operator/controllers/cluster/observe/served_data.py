@@ -18,9 +18,8 @@ from etcd_operator.core.apiserver.served_data import (
     is_record,
     marked_bootstraps,
     marked_tenant,
-    record_labels,
 )
-from etcd_operator.core.kube.names import Manifest, Names, binding_namespaces
+from etcd_operator.core.kube.names import Manifest, Names, binding_namespaces, client_labels
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.runtime.settings import Settings
 
@@ -69,7 +68,7 @@ async def read_api_server_uses(
 async def _list_config_maps(reader: Reader, namespace: str, names: Names) -> list[KubeObject] | None:
     """Return the cluster's records and markers in a namespace, or None if they cannot be read."""
     try:
-        listed = await reader.list(CONFIGMAPS, namespace, labels=record_labels(names.namespace, names.name))
+        listed = await reader.list(CONFIGMAPS, namespace, labels=client_labels(names.namespace, names.name))
     except (Forbidden, TooLarge):
         return None
     return [KubeObject(raw) for raw in listed]

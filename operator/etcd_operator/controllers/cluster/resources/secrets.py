@@ -18,8 +18,6 @@ from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.model import ROOT_USER
 from etcd_operator.core.etcd.options import minor_number
 from etcd_operator.core.kube.names import (
-    CLIENT_CLUSTER,
-    CLIENT_NAMESPACE,
     CLIENT_PORT,
     CLIENT_UID,
     HTTP_PORT,
@@ -31,6 +29,7 @@ from etcd_operator.core.kube.names import (
     ROTATE_PEER,
     Manifest,
     Names,
+    client_labels,
 )
 
 Side = Literal["peer", "client"]
@@ -154,11 +153,7 @@ def binding_leaf(applied: AppliedCluster, identity: BindingIdentity) -> LeafRequ
 
 def client_copy(applied: AppliedCluster, client: str, namespace: str, data: Mapping[str, bytes]) -> Manifest:
     """Build a client Secret's copy. Labels identify its owner, because owner references cannot cross namespaces."""
-    labels = {
-        MANAGED_BY_LABEL: MANAGER,
-        CLIENT_CLUSTER: applied.names.name,
-        CLIENT_NAMESPACE: applied.names.namespace,
-    }
+    labels = {MANAGED_BY_LABEL: MANAGER, **client_labels(applied.names.namespace, applied.names.name)}
     metadata = {
         "name": applied.names.client_copy(client),
         "namespace": namespace,

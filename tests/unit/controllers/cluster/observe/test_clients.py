@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any, cast
 
 import pytest
@@ -11,7 +12,6 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.cache import Entry, WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Unavailable
-from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import SECRETS, Resource
 from etcd_operator.controllers.cluster.controller.finalizer import CLEANUP_TIMEOUT_SECONDS, CopiesFinalizer
 from etcd_operator.controllers.cluster.observe.clients import CLIENT_CACHE_TTL_SECONDS, ClientObserver
@@ -20,6 +20,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from support.builders import UID, etcd_cluster
+from support.fakes.context import make_context
 
 COPY_KEY: NamespacedName = ("shop", "ns.a-client-web")
 FORBIDDEN = Forbidden(status=403, reason="Forbidden", message="no right to")
@@ -101,7 +102,8 @@ def observer(stub: Stub, *watched: str) -> ClientObserver:
     for (kind, _, _), item in stub.objects.items():
         if kind == SECRETS.kind and isinstance(item, dict):
             cache.put(SECRETS, Entry.of(SECRETS, item))
-    return ClientObserver(cast(Kube, stub), cache, namespaces=watched, clock=stub.clock)
+    context = make_context(stub, cache=cache, clock=stub.clock)
+    return ClientObserver(replace(context, settings=context.settings.model_copy(update={"watch_namespaces": watched})))
 
 
 def observe_clients(
@@ -251,7 +253,7 @@ def finalizers(stub: Stub) -> list[str]:
 
 
 def make_finalizer(stub: Stub, events: Events) -> CopiesFinalizer:
-    return CopiesFinalizer(cast(Kube, stub), cast(EventRecorder, events), observer(stub), stub.clock)
+    return CopiesFinalizer(make_context(stub, events=events, clock=stub.clock), observer(stub))
 
 
 def run_finalizer(stub: Stub, cluster_finalizer: CopiesFinalizer) -> bool:

@@ -8,8 +8,9 @@ import pytest
 from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, Resource
 from etcd_operator.controllers.cluster.controller.reconciler import ClusterMemory, EtcdClusterController
+from etcd_operator.controllers.cluster.observe.members import Responses
 from etcd_operator.controllers.cluster.observe.objects import Inventory, PreviousRead
-from etcd_operator.controllers.cluster.observe.observer import Observer, Responses
+from etcd_operator.controllers.cluster.observe.observer import Observer
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key

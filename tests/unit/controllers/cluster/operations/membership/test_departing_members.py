@@ -47,7 +47,8 @@ async def probe_terminating(observed: Observation, client: EtcdClient, *terminat
         new_pod["status"]["containerStatuses"][0]["started"] = True
         observed = with_object(observed, "pods", new_pod)
     live = cast(Inventory, SimpleNamespace(names=NAMES, objects=observed.objects))
-    return replace(observed, answers=await MemberObserver(make_context(None, etcd=client)).query(live))
+    responses = await MemberObserver(make_context(None, etcd=client)).query(live)
+    return replace(observed, answers=responses.answers)
 
 
 @pytest.mark.parametrize("late", [{"delay": 0.5}, {"election": 1.0}])
