@@ -39,6 +39,7 @@ PREVIOUS_CONFIG_ANNOTATION = f"{GROUP}/previous-etcd-config"
 #: With access control, the API server sets this flag to 0. Only etcd's root user may compact, so etcd's automatic
 #: compaction takes over.
 COMPACTION_FLAG = "etcd-compaction-interval"
+_FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -84,7 +85,7 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
         servers=servers,
         flags={
             "etcd-servers": ",".join(servers),
-            **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in task.TLS_FILES_BY_FLAG.items()},
+            **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in _FILES.items()},
             "etcd-prefix": observed.binding.spec.prefix,
             **({COMPACTION_FLAG: "0"} if observed.is_confined else {}),
         },

@@ -5,9 +5,8 @@ from datetime import datetime
 from etcd_operator.api.binding import InstanceStatus
 from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNOTATION, EtcdClientConfig, mounted_secret
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.controllers.binding.state.storage_location import readable_container
 from etcd_operator.core.apiserver import arguments
-from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
-from etcd_operator.core.apiserver.program import check_direct_start
 from etcd_operator.core.kube.names import CLUSTER_ID
 from etcd_operator.core.kube.views import Pod
 
@@ -18,7 +17,8 @@ def describe_instance(observed: Observation, pod: Pod, desired: EtcdClientConfig
     A process cannot change its etcd, so it is verified once. On a kubeadm node, the agent has done that: it has found a
     ready process with the desired flags, and checked the cluster ID behind them.
     """
-    flags = _readable_flags(observed, pod)
+    container = readable_container(observed, pod)
+    flags = arguments.flags(container) if container else {}
     template = observed.workload.template if observed.workload else pod
     is_bound = (
         desired is not None
@@ -44,17 +44,6 @@ def describe_instance(observed: Observation, pod: Pod, desired: EtcdClientConfig
         etcd_servers=servers,
         since=since,
     )
-
-
-def _readable_flags(observed: Observation, pod: Pod) -> dict[str, str]:
-    container = observed.container_of(pod)
-    if container is None:
-        return {}
-    try:
-        check_direct_start(pod, container)
-    except UnreadableArgumentsError:
-        return {}
-    return arguments.flags(container)
 
 
 def _started_at(observed: Observation, pod: Pod) -> datetime | None:

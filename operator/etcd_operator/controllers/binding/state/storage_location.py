@@ -7,6 +7,7 @@ from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.program import check_direct_start
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 
 UNKNOWN_LOCATION = "an unknown etcd"
@@ -14,14 +15,20 @@ UNKNOWN_LOCATION = "an unknown etcd"
 _MAX_LOCATION_CHARS = 256
 
 
+def readable_container(observed: Observation, pod: Pod) -> Manifest | None:
+    """Return the API server's container, or None if it is missing or its arguments may not be those of the process."""
+    if container := observed.container_of(pod):
+        try:
+            check_direct_start(pod, container)
+        except UnreadableArgumentsError:
+            return None
+    return container
+
+
 def other_location(observed: Observation, pod: Pod) -> str | None:
     """Describe the pod's etcd and prefix. Return None if they are the binding's, or if the pod cannot start."""
-    container = observed.container_of(pod)
+    container = readable_container(observed, pod)
     if container is None:
-        return UNKNOWN_LOCATION
-    try:
-        check_direct_start(pod, container)
-    except UnreadableArgumentsError:
         return UNKNOWN_LOCATION
     servers, prefix = arguments.servers_and_prefix(container)
     urls = arguments.split_servers(servers)
