@@ -5,6 +5,7 @@ from typing import Any
 
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.core.backup.succession import Contents
 
 #: The default schedule runs every 30 minutes. It is created at 08:30 and observed at 09:01.
 SCHEDULE_CREATED_AT = datetime(2026, 11, 21, 8, 30, tzinfo=UTC)
@@ -39,9 +40,16 @@ def make_backup(scheduled: datetime = SCHEDULE_CREATED_AT, *, state: str = "good
         "good": state == "good",
         "message": "The store is unreachable." if state == "failed" else "",
     }
-    return BackupRecord(
-        **{"name": name, "scheduled_at": scheduled, "created_at": scheduled, **defaults, **fields, **other}
-    )
+    values: dict[str, Any] = {
+        "name": name,
+        "scheduled_at": scheduled,
+        "created_at": scheduled,
+        **defaults,
+        **fields,
+        **other,
+    }
+    contents = Contents(name=values["name"], cluster_id=values["cluster_id"], revision=values.get("revision", 0))
+    return BackupRecord(**values, contents=contents)
 
 
 def backup_series(

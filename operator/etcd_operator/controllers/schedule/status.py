@@ -137,7 +137,7 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
 
 def _describe_pause(observed: Observation) -> str:
     last, namespace = observed.good_backups[-1], observed.schedule.metadata.namespace
-    retry = "" if last.key_ages else "The next backup tries again to read the key ages. "
+    retry = "" if last.contents.key_ages else "The next backup tries again to read the key ages. "
     return (
         f"Retention is paused, and restores by scheduleRef fail, because {describe_backups([last.contents])} may lack "
         f"the data of {describe_backups(observed.succession.held)}. {HOLD_EXPLANATION} {retry}"
@@ -153,9 +153,8 @@ def _held_summaries(observed: Observation) -> tuple[BackupSummary, ...]:
 
 def _backup_summary(backup: BackupRecord) -> BackupSummary:
     size = Quantity.from_bytes(backup.snapshot_bytes) if backup.snapshot_bytes else None
-    return BackupSummary(
-        name=backup.name, time=backup.created_at, size=size, keys=backup.keys, cluster_id=backup.cluster_id or None
-    )
+    keys, cluster_id = backup.contents.keys, backup.cluster_id or None
+    return BackupSummary(name=backup.name, time=backup.created_at, size=size, keys=keys, cluster_id=cluster_id)
 
 
 def _conditions(observed: Observation, *states: ConditionState) -> tuple[Condition, ...]:

@@ -63,7 +63,6 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
     reasons = {condition.reason for condition in status.conditions}
     replaces = metadata.annotations.get(REPLACES_ANNOTATION, "").split(",")[:_MAX_REPLACED_BACKUPS]
     is_verified = status.phase == "Completed" and status.verified not in (None, "None")
-    contents = Contents.of(etcd_backup)
     return BackupRecord(
         name=metadata.name,
         uid=metadata.uid,
@@ -83,10 +82,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         cluster_id=status.cluster_id or "",
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
-        keys=status.keys,
-        key_ages=contents.key_ages,
-        accepted=contents.is_accepted,
-        history=contents.history,
+        contents=Contents.of(etcd_backup),
         replaces=frozenset(filter(None, replaces)),
         deletion_policy=etcd_backup.spec.deletion_policy,
         finalizers=metadata.finalizers,

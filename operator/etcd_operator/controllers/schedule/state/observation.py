@@ -7,7 +7,6 @@ from zlib import crc32
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
 from etcd_operator.core.kube.names import Manifest
 
@@ -31,9 +30,7 @@ class BackupRecord:
         untested: The requested test restore did not run.
         revision: The etcd revision of the snapshot, or 0 until it is stored.
         snapshot_bytes: Uncompressed size.
-        keys: Number of keys, or None until the backup is stored.
-        accepted: The user confirmed that this backup supersedes the earlier ones.
-        history: The restore history of the cluster when the backup was taken.
+        contents: What decides whether this backup supersedes the earlier ones.
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
     """
@@ -55,28 +52,13 @@ class BackupRecord:
     cluster_id: str = ""
     revision: int = 0
     snapshot_bytes: int = 0
-    keys: int | None = None
-    key_ages: KeyAges | None = None
-    accepted: bool = False
-    history: frozenset[str] = frozenset()
+    contents: Contents
     replaces: frozenset[str] = frozenset()
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
     message: str = ""
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
-
-    @property
-    def contents(self) -> Contents:
-        return Contents(
-            revision=self.revision,
-            name=self.name,
-            cluster_id=self.cluster_id,
-            keys=self.keys,
-            key_ages=self.key_ages,
-            is_accepted=self.accepted,
-            history=self.history,
-        )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
