@@ -3,12 +3,13 @@
 from datetime import UTC, datetime
 from typing import Any
 
+from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.base import MIGRATION_UID
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.store import BackupLocation
-from etcd_operator.controllers.restore.state import Observation, SafetySnapshot
+from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.kube.names import CREATED_BY_RESTORE
 from etcd_operator.core.problem import Problem
 
@@ -94,7 +95,7 @@ def restore_observation(
     existing: EtcdCluster | None = None,
     *,
     source: RestoreSource | Problem = SOURCE,
-    snapshot: SafetySnapshot | None = None,
+    snapshot: EtcdBackup | None = None,
     blocking_restore: str = "",
     status: dict[str, Any] | None = None,
     **spec: Any,
@@ -113,3 +114,9 @@ def restore_observation(
         snapshot=snapshot,
         blocking_restore=blocking_restore,
     )
+
+
+def safety_snapshot(*, name: str, phase: str, message: str) -> EtcdBackup:
+    spec = {"clusterRef": {"name": "a"}, "store": {"s3": {"bucket": "etcd"}}}
+    status = {"phase": phase, "message": message}
+    return EtcdBackup.model_validate({"metadata": {"name": name}, "spec": spec, "status": status})

@@ -16,7 +16,6 @@ from etcd_operator.controllers.restore.state import (
     is_finished,
     is_marked_finished,
     other_restore_ids,
-    summarize_snapshot,
 )
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
 from etcd_operator.core.backup.restorable import choose_scheduled_backup, not_found_problem, restore_source_of
@@ -57,7 +56,7 @@ async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | Non
         observed = replace(observed, schedule_recipients=await _find_schedule_recipients(kube, observed))
     return replace(
         observed,
-        snapshot=summarize_snapshot(EtcdBackup.model_validate(snapshot)) if snapshot else None,
+        snapshot=EtcdBackup.model_validate(snapshot) if snapshot else None,
         blocking_restore=await _find_blocking_restore(kube, observed),
     )
 

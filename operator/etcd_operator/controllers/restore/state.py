@@ -7,7 +7,6 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
@@ -28,17 +27,6 @@ _STALLED_REASONS = (BackupReason.POD_REJECTED, BackupReason.POD_PENDING, BackupR
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SafetySnapshot:
-    """The EtcdBackup of the pre-restore data. `message` gives its progress or the cause of its failure."""
-
-    name: str
-    phase: Literal["Pending", "Running", "Completed", "Failed"]
-    message: str
-    #: If the backup is not making progress, the time when it was requested. Otherwise None.
-    stalled_since: datetime | None = None
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """The objects that one reconcile read."""
 
@@ -49,7 +37,8 @@ class Observation:
     cluster: EtcdCluster | None
     #: The backup to restore, or why it is unavailable.
     source: RestoreSource | Problem
-    snapshot: SafetySnapshot | None = None
+    #: The safety snapshot, which is a backup of the pre-restore data.
+    snapshot: EtcdBackup | None = None
     #: The source EtcdBackup, if this restore found its data damaged but its status is still Completed.
     damaged_backup: Manifest | None = None
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
@@ -185,19 +174,12 @@ class Observation:
         return f"{self.restore.metadata.name}-before-{digest}"
 
 
-def summarize_snapshot(backup: EtcdBackup) -> SafetySnapshot:
-    """Summarize the EtcdBackup of a safety snapshot."""
-    status = backup.status
-    complete = find_condition(status.conditions, "Complete")
-    stalled_since = None
-    if complete and (status.phase == "Pending" or complete.reason in _STALLED_REASONS):
-        stalled_since = complete.last_transition_time
-    return SafetySnapshot(
-        name=backup.metadata.name,
-        phase=status.phase or "Pending",
-        message=status.message or "",
-        stalled_since=stalled_since,
-    )
+def stalled_since(backup: EtcdBackup) -> datetime | None:
+    """Return when the backup was requested if it is not making progress, and None otherwise."""
+    complete = find_condition(backup.status.conditions, "Complete")
+    if complete and (backup.status.phase == "Pending" or complete.reason in _STALLED_REASONS):
+        return complete.last_transition_time
+    return None
 
 
 def is_finished(restore: EtcdRestore) -> bool:

@@ -35,7 +35,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
     progress = observed.progress
     snapshot = previous.safety_snapshot
     if observed.snapshot:
-        snapshot = observed.snapshot.name if observed.snapshot.phase != "Failed" else None
+        snapshot = observed.snapshot.metadata.name if observed.snapshot.status.phase != "Failed" else None
     if problem:
         phase = _phase_for(observed, problem)
         reason = problem.reason

@@ -9,21 +9,24 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.plan.rules import plan_restore
-from etcd_operator.controllers.restore.state import (
-    Observation,
-    SafetySnapshot,
-    is_finished,
-    other_restore_ids,
-    summarize_snapshot,
-)
+from etcd_operator.controllers.restore.state import Observation, is_finished, other_restore_ids, summarize_snapshot
 from etcd_operator.controllers.restore.status import build_status
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Create, MergePatch, Plan
 from support.merge_patch import merged
-from support.restores import NEW_CLUSTER, NEW_CLUSTER_REQUEST_ID, NOW, REQUEST_ID, SOURCE, cluster, restore_observation
+from support.restores import (
+    NEW_CLUSTER,
+    NEW_CLUSTER_REQUEST_ID,
+    NOW,
+    REQUEST_ID,
+    SOURCE,
+    cluster,
+    restore_observation,
+    safety_snapshot,
+)
 
-GOOD_SNAPSHOT = SafetySnapshot(name="back-before-x", phase="Completed", message="")
+GOOD_SNAPSHOT = safety_snapshot(name="back-before-x", phase="Completed", message="")
 BACKUP_RUNNING = Problem(reason="WaitingForBackup", message="m")
 RESTORE_REQUEST = {"rollback": False}
 CONDITION = {"type": "Restored", "status": "False", "reason": "Failed", "message": "Cluster progress. More details."}
@@ -96,11 +99,13 @@ def test_requested_restore_mirrors_cluster_state(state: str) -> None:
         (restore_observation(cluster(), blocking_restore="EtcdRestore other"), "WaitingForOtherRestore"),
         (restore_observation(cluster(version="3.6.16")), "IncompatibleVersion"),
         (
-            restore_observation(cluster(), snapshot=SafetySnapshot(name="s", phase="Running", message="41%")),
+            restore_observation(cluster(), snapshot=safety_snapshot(name="s", phase="Running", message="41%")),
             "Snapshotting",
         ),
         (
-            restore_observation(cluster(), snapshot=SafetySnapshot(name="s", phase="Failed", message="no such bucket")),
+            restore_observation(
+                cluster(), snapshot=safety_snapshot(name="s", phase="Failed", message="no such bucket")
+            ),
             "SnapshotFailed",
         ),
         (restore_observation(cluster(available="Unknown")), "AvailabilityUnknown"),
@@ -127,7 +132,7 @@ def test_read_only_cluster_does_not_skip_safety_snapshot(cause: str) -> None:
     full = cluster(available="False", reason=cause)
     assert created(restore_observation(full))["kind"] == "EtcdBackup"
     assert (
-        reason(restore_observation(full, snapshot=SafetySnapshot(name="s", phase="Failed", message="no such bucket")))
+        reason(restore_observation(full, snapshot=safety_snapshot(name="s", phase="Failed", message="no such bucket")))
         == "SnapshotFailed"
     )
 
@@ -136,7 +141,7 @@ def test_safety_snapshot_is_required_without_quorum() -> None:
     survivor = {"name": "a-1", "version": "3.7.3"}
     down = cluster(available="False", members=[survivor])
     assert created(restore_observation(down))["kind"] == "EtcdBackup"
-    failed = SafetySnapshot(name="s", phase="Failed", message="no such bucket")
+    failed = safety_snapshot(name="s", phase="Failed", message="no such bucket")
     assert reason(restore_observation(down, snapshot=failed)) == "SnapshotFailed"
 
 
@@ -288,7 +293,7 @@ def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
         (restore_observation(cluster(state="Completed"), for_migration=True), "Completed", "Cluster progress."),
         (restore_observation(cluster(state="Failed")), "Failed", "Cluster progress."),
         (
-            restore_observation(cluster(), snapshot=SafetySnapshot(name="s", phase="Running", message="41%")),
+            restore_observation(cluster(), snapshot=safety_snapshot(name="s", phase="Running", message="41%")),
             "Snapshotting",
             "Backing up the current data to EtcdBackup s. 41%",
         ),

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 
+from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, EtcdCluster
@@ -22,7 +23,7 @@ from etcd_operator.controllers.restore.plan.steps import (
     set_request,
     submit,
 )
-from etcd_operator.controllers.restore.state import Observation, SafetySnapshot, is_finished, is_marked_finished
+from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import request_for, version_problem
@@ -186,8 +187,8 @@ def _check_rollback_rejected(observed: Observation) -> Outcome:
         message = f"The rollback failed: EtcdCluster {observed.cluster_name} was created again with other data."
     else:
         return None
-    if observed.snapshot and observed.snapshot.phase == "Completed":
-        message += f" To recover the previous data, restore EtcdBackup {observed.snapshot.name}."
+    if observed.snapshot and observed.snapshot.status.phase == "Completed":
+        message += f" To recover the previous data, restore EtcdBackup {observed.snapshot.metadata.name}."
     return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
 
 
@@ -263,25 +264,24 @@ def _ensure_safety_snapshot(observed: Observation) -> Outcome:
     snapshot = observed.snapshot
     if snapshot is None:
         return _begin_snapshot(observed, observed.cluster)
-    if snapshot.phase in ("Pending", "Running"):
+    if snapshot.status.phase in (None, "Pending", "Running"):
         return _wait_for_snapshot(observed, snapshot)
-    if snapshot.phase == "Completed":
+    if snapshot.status.phase == "Completed":
         return None
-    message = (
-        f"Cannot take the safety snapshot. {snapshot.message} "
-        f"To try again, delete EtcdBackup {snapshot.name}. {_SKIP_SNAPSHOT_HINT}"
-    )
+    retry = f"To try again, delete EtcdBackup {snapshot.metadata.name}."
+    message = f"Cannot take the safety snapshot. {snapshot.status.message} {retry} {_SKIP_SNAPSHOT_HINT}"
     return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
 
 
-def _wait_for_snapshot(observed: Observation, snapshot: SafetySnapshot) -> Problem:
+def _wait_for_snapshot(observed: Observation, snapshot: EtcdBackup) -> Problem:
     """Wait for a running snapshot. If it stalls, report the cause and how to skip it."""
-    problem = _snapshot_in_progress(snapshot.name, snapshot.message)
-    if snapshot.stalled_since is None:
+    name, progress = snapshot.metadata.name, snapshot.status.message or ""
+    problem = _snapshot_in_progress(name, progress)
+    if (since := stalled_since(snapshot)) is None:
         return problem
-    if (remaining_seconds := (snapshot.stalled_since + SNAPSHOT_GRACE_PERIOD - observed.at).total_seconds()) > 0:
+    if (remaining_seconds := (since + SNAPSHOT_GRACE_PERIOD - observed.at).total_seconds()) > 0:
         return replace(problem, requeue_after=remaining_seconds)
-    message = f"Safety snapshot {snapshot.name} is not making progress. {snapshot.message} {_SKIP_SNAPSHOT_HINT}"
+    message = f"Safety snapshot {name} is not making progress. {progress} {_SKIP_SNAPSHOT_HINT}"
     return Problem(reason=RestoreReason.SNAPSHOTTING, message=message)
 
 
