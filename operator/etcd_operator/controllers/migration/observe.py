@@ -40,7 +40,6 @@ from etcd_operator.controllers.migration.resources import attempt_name, client_s
 from etcd_operator.controllers.migration.state import (
     PASSWORD_KEYS,
     Observation,
-    SecretSummary,
     TargetReport,
     belongs_to,
     may_be_fenced,
@@ -186,15 +185,14 @@ class Observer:
         pods = (Pod(raw) for raw in listed if belongs_to(migration, raw))
         return tuple(sorted(pods, key=lambda pod: (pod.created_at, pod.name)))
 
-    async def _read_secrets(self, migration: EtcdMigration, errors: _ReadErrors) -> dict[str, SecretSummary]:
+    async def _read_secrets(self, migration: EtcdMigration, errors: _ReadErrors) -> dict[str, Secret]:
         source, secrets = migration.spec.source, {}
         for reference in filter(None, (source.tls_ref, source.password_ref)):
             raw = None
             with errors.collect(SECRETS.kind, reference.name):
                 raw = await self._kube.get(SECRETS, migration.metadata.namespace, reference.name)
             if raw:
-                data = {key: value for key, value in Secret(raw).data.items() if value}
-                secrets[reference.name] = SecretSummary(data=data, version=raw["metadata"]["resourceVersion"])
+                secrets[reference.name] = Secret(raw)
         return secrets
 
     async def _find_target_users(self, migration: EtcdMigration, cluster: Manifest) -> tuple[str, ...]:

@@ -43,18 +43,6 @@ class TargetReport:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SecretSummary:
-    """The values of a Secret that are not empty, and its resource version."""
-
-    data: Mapping[str, bytes] = field(repr=False)
-    version: str
-
-    @property
-    def keys(self) -> frozenset[str]:
-        return frozenset(self.data)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """The objects that one reconcile read. The target was queried after all of them."""
 
@@ -71,7 +59,7 @@ class Observation:
     target: TargetReport | None = None
     target_error: str = ""
     #: The Secrets in `spec.source` that exist, by name.
-    secrets: Mapping[str, SecretSummary] = field(default_factory=dict)
+    secrets: Mapping[str, Secret] = field(default_factory=dict)
     #: The fence record (see `plan.record`), which is in `operator_namespace`. Read only during a cutover.
     record: Secret | None = field(default=None, repr=False)
     operator_namespace: str = ""
@@ -134,7 +122,7 @@ class Observation:
         credentials: dict[str, bytes] = {}
         for reference, keys in ((source.tls_ref, TLS_KEYS), (source.password_ref, PASSWORD_KEYS)):
             if reference and (secret := self.secrets.get(reference.name) or self.record):
-                credentials |= {key: secret.data[key] for key in keys if key in secret.data}
+                credentials |= {key: secret.data[key] for key in keys if secret.data.get(key)}
         return credentials
 
     def pods_for(self, purpose: Purpose, task_id: str) -> list[Pod]:

@@ -137,7 +137,7 @@ def _lift_source(observed: Observation) -> Plan | None:
         "attempt": attempt.id,
         "is_final": copy_pod is None,
         "source": as_json(observed.migration.spec.source),
-        "secrets": {name: secret.version for name, secret in observed.secrets.items()},
+        "secrets": {name: secret.metadata["resourceVersion"] for name, secret in observed.secrets.items()},
         "settings": settings_digest(observed.builder.settings),
     }
     task_id = digest(inputs)

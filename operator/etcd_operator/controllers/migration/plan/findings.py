@@ -13,6 +13,7 @@ from etcd_operator.api.units import Duration, Quantity
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.views import Secret
 from etcd_operator.core.migration.protocol import CheckReason, SourceFacts
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, list_names, sentences
@@ -58,15 +59,16 @@ def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
         secret = observed.secrets.get(reference.name)
         if secret is None:
             yield _problem(CheckReason.INVALID_CREDENTIALS, f"{subject} does not exist. Create it in this namespace.")
-        elif missing := sorted(_required_keys(field, secret.keys) - secret.keys):
+        elif missing := sorted(_missing_keys(field, secret)):
             yield _problem(CheckReason.INVALID_CREDENTIALS, f"{subject} is incomplete. Add {' and '.join(missing)}.")
 
 
-def _required_keys(field: str, keys: frozenset[str]) -> set[str]:
+def _missing_keys(field: str, secret: Secret) -> set[str]:
+    present = {key for key, value in secret.data.items() if value}
     if field == "passwordRef":
-        return {"username", "password"}
+        return {"username", "password"} - present
     key_pair = {"tls.crt", "tls.key"}
-    return key_pair if key_pair & keys else {"ca.crt"}
+    return (key_pair if key_pair & present else {"ca.crt"}) - present
 
 
 def find_target_blockers(observed: Observation) -> Iterator[Problem]:

@@ -190,7 +190,7 @@ def _check_task_id(observed: Observation, task: CheckTask) -> str:
     inputs = {
         "task": repr(task),
         "attempt": observed.status.attempt.id if observed.status.attempt else "",
-        "secrets": {name: secret.version for name, secret in observed.secrets.items()},
+        "secrets": {name: secret.metadata["resourceVersion"] for name, secret in observed.secrets.items()},
         "settings": settings_digest(observed.builder.settings),
         "policy": (observed.builder.policy() or {}).get("spec"),
     }
