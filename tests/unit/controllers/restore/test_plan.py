@@ -9,7 +9,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.plan.rules import plan_restore
-from etcd_operator.controllers.restore.state import Observation, is_finished, other_restore_ids, summarize_snapshot
+from etcd_operator.controllers.restore.state import Observation, is_finished, other_restore_ids
 from etcd_operator.controllers.restore.status import build_status
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
@@ -357,7 +357,7 @@ def test_stalled_safety_snapshot_sets_degraded(state: str, backup_reason: str, s
         "spec": {"clusterRef": {"name": "a"}, "store": SOURCE.location.store},
         "status": {"phase": state, "message": "The cause.", "conditions": conditions},
     }
-    observed = restore_observation(cluster(), snapshot=summarize_snapshot(EtcdBackup.model_validate(backup)))
+    observed = restore_observation(cluster(), snapshot=EtcdBackup.model_validate(backup))
     result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[1].status) == ("Snapshotting", str(degraded))
     assert ("The cause. To restore without a safety snapshot" in result.conditions[1].message) == degraded

@@ -149,6 +149,17 @@ def test_server_urls_are_read_only_for_obsolete_member_services(
     assert kube.asked.count("ApiServerBinding") == 3 + (3 if reads else 0)
 
 
+async def test_failed_list_makes_bindings_unknown() -> None:
+    class FailingApi(NodePortApi):
+        async def list(self, resource: Resource, namespace: str | None, **selected: Any) -> list[Manifest]:
+            if resource.kind == "ApiServerBinding":
+                raise Unavailable(status=503, reason="x", message="x")
+            return await super().list(resource, namespace, **selected)
+
+    (observed,) = await observe_repeatedly(FailingApi("a-0", access="Internal"), True)
+    assert (observed.bound_etcd_urls, observed.accepted_bindings) == (None, None)
+
+
 def test_unreadable_nodes_are_retried_in_steady_state() -> None:
     kube = NodePortApi(access="NodePort")
     assert [item.nodes and item.nodes[0].name for item in asyncio.run(observe_repeatedly(kube, False))] == ["n1"]
