@@ -34,9 +34,9 @@ SELECTOR_FIELDS = {"selector", "podSelector", "namespaceSelector"}
 WRITE_ONLY_FIELDS = {"stringData"}
 
 
-def digest(value: object) -> str:
-    """Return a short hash of a JSON value. For a desired object, it detects removed fields, unlike the subset check."""
-    text = json.dumps(value, sort_keys=True, separators=(",", ":"), default=str)
+def digest(manifest: Manifest) -> str:
+    """Return a short hash of a desired object. Unlike the subset check, it detects removed fields."""
+    text = json.dumps(manifest, sort_keys=True, separators=(",", ":"), default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 

@@ -3,6 +3,7 @@
 `plan.rules` decides whether it is safe to apply.
 """
 
+import hashlib
 import json
 from collections.abc import Mapping
 from contextlib import suppress
@@ -15,7 +16,7 @@ from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.task import PKI_FOLDER, tls_identity
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
-from etcd_operator.core.kube.compare import digest, is_satisfied
+from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENT_OF, GROUP, Manifest, Names
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.pki.inspection import ca_bundle_digest
@@ -39,6 +40,7 @@ PREVIOUS_CONFIG_ANNOTATION = f"{GROUP}/previous-etcd-config"
 #: With access control, the API server sets this flag to 0. Only etcd's root user may compact, so etcd's automatic
 #: compaction takes over.
 COMPACTION_FLAG = "etcd-compaction-interval"
+
 _FILES = {"etcd-cafile": "ca.crt", "etcd-certfile": "tls.crt", "etcd-keyfile": "tls.key"}
 
 
@@ -63,7 +65,8 @@ class EtcdClientConfig:
     @property
     def digest(self) -> str:
         """A hash of the entire configuration."""
-        return digest([dict(self.flags), self.secret, self.ca_digest, self.client_of])
+        payload = json.dumps([dict(self.flags), self.secret, self.ca_digest, self.client_of], sort_keys=True)
+        return hashlib.sha256(payload.encode()).hexdigest()[:16]
 
     @property
     def arguments(self) -> tuple[str, ...]:

@@ -1,5 +1,8 @@
 """Reads the restore request, and decides whether it may be executed. `staging` and `cutover` execute it."""
 
+import hashlib
+import json
+
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.restore import BackupSource, RestoreRequest
@@ -11,7 +14,6 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.problem import Problem, sentences
 
 ABANDONED_MESSAGE = "This restore failed or was canceled earlier. To try again, use a different name."
@@ -102,7 +104,8 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
 
 def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
     """Return the hash of an input of a restore. The restore starts over when the hash changes."""
-    return digest(model.model_dump(by_alias=True, exclude_none=True, mode="json"))[:10]
+    fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
+    return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]
 
 
 def restore_request_problem(state: ClusterState, request: RestoreRequest) -> str | None:

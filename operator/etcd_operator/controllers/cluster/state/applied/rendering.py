@@ -9,6 +9,7 @@ rendering in an annotation, the cluster record (see `resources.records`). The us
 until they are rolled out.
 """
 
+import hashlib
 import json
 from collections.abc import Mapping
 from dataclasses import replace
@@ -26,7 +27,6 @@ from etcd_operator.controllers.cluster.state.applied.upgrade import without_freq
 from etcd_operator.controllers.cluster.state.applied.window import window_problems
 from etcd_operator.core.etcd.options import check_extra
 from etcd_operator.core.helper.settings import cluster_helper_problems
-from etcd_operator.core.kube.compare import digest
 
 #: The fields of the applied spec. All other fields take effect immediately.
 APPLIED_SPEC_FIELDS = ("members", "version", "image", "storage", "resources", "options", "tls", "podTemplate")
@@ -69,7 +69,8 @@ def hash_rendering(rendering: Rendering, restart: str) -> str:
 
     It does not hash the spec. A new spec field therefore restarts nothing unless it changes what the members run.
     """
-    return digest([rendering.version, rendering.pod_template, rendering.settings, restart])[:10]
+    text = json.dumps([rendering.version, rendering.pod_template, rendering.settings, restart], sort_keys=True)
+    return hashlib.sha256(text.encode()).hexdigest()[:10]
 
 
 def with_initial_hash(applied: AppliedCluster) -> AppliedCluster:
