@@ -269,7 +269,7 @@ def _ensure_safety_snapshot(observed: Observation) -> Outcome:
     if snapshot.status.phase == "Completed":
         return None
     retry = f"To try again, delete EtcdBackup {snapshot.metadata.name}."
-    message = f"Cannot take the safety snapshot. {snapshot.status.message} {retry} {_SKIP_SNAPSHOT_HINT}"
+    message = sentences("Cannot take the safety snapshot.", snapshot.status.message, retry, _SKIP_SNAPSHOT_HINT)
     return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
 
 
