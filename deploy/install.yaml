@@ -173,9 +173,9 @@ spec:
                           \ {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n\
                           \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
                           \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
-                          \ ports or probes of the operator's containers, or the pod's host name, restart policy\
-                          \ or network settings.\n\nThe whole template can have at most 32 KiB as JSON, 2000 values\
-                          \ and 24 levels of nesting."
+                          \ ports or probes of the operator's containers, or the pod's host name, node name, restart\
+                          \ policy or network settings. A null value cannot remove the containers or volumes.\n\n\
+                          The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       userIDs:
@@ -857,8 +857,9 @@ spec:
                       \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
                       \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
                       \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, restart policy or network settings.\n\nThe whole template can have\
-                      \ at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                      \ the pod's host name, node name, restart policy or network settings. A null value cannot\
+                      \ remove the containers or volumes.\n\nThe whole template can have at most 32 KiB as JSON,\
+                      \ 2000 values and 24 levels of nesting."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   userIDs:
@@ -1517,8 +1518,9 @@ spec:
                       \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
                       \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
                       \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, restart policy or network settings.\n\nThe whole template can have\
-                      \ at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                      \ the pod's host name, node name, restart policy or network settings. A null value cannot\
+                      \ remove the containers or volumes.\n\nThe whole template can have at most 32 KiB as JSON,\
+                      \ 2000 values and 24 levels of nesting."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   userIDs:
@@ -3236,9 +3238,9 @@ spec:
                           \ {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n\
                           \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
                           \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
-                          \ ports or probes of the operator's containers, or the pod's host name, restart policy\
-                          \ or network settings.\n\nThe whole template can have at most 32 KiB as JSON, 2000 values\
-                          \ and 24 levels of nesting."
+                          \ ports or probes of the operator's containers, or the pod's host name, node name, restart\
+                          \ policy or network settings. A null value cannot remove the containers or volumes.\n\n\
+                          The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       userIDs:
@@ -4050,8 +4052,9 @@ spec:
                       \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
                       \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
                       \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, restart policy or network settings.\n\nThe whole template can have\
-                      \ at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                      \ the pod's host name, node name, restart policy or network settings. A null value cannot\
+                      \ remove the containers or volumes.\n\nThe whole template can have at most 32 KiB as JSON,\
+                      \ 2000 values and 24 levels of nesting."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   userIDs:
@@ -4132,9 +4135,9 @@ spec:
                           \ {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n\
                           \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
                           \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
-                          \ ports or probes of the operator's containers, or the pod's host name, restart policy\
-                          \ or network settings.\n\nThe whole template can have at most 32 KiB as JSON, 2000 values\
-                          \ and 24 levels of nesting."
+                          \ ports or probes of the operator's containers, or the pod's host name, node name, restart\
+                          \ policy or network settings. A null value cannot remove the containers or volumes.\n\n\
+                          The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       userIDs:
@@ -5798,8 +5801,9 @@ spec:
                               \ NoSchedule}]\n      priorityClassName: system-cluster-critical\n      containers:\n\
                               \      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\nYou\
                               \ cannot override the command, image, ports or probes of the operator's containers,\
-                              \ or the pod's host name, restart policy or network settings.\n\nThe whole template\
-                              \ can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                              \ or the pod's host name, node name, restart policy or network settings. A null value\
+                              \ cannot remove the containers or volumes.\n\nThe whole template can have at most\
+                              \ 32 KiB as JSON, 2000 values and 24 levels of nesting."
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           userIDs:

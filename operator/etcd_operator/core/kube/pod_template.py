@@ -39,7 +39,7 @@ _USER_ID_FIELDS = ("runAsUser", "runAsGroup", "fsGroup")
 #: The labels that the StatefulSet controller sets on a pod.
 STATEFUL_SET_LABELS = (POD_NAME, "apps.kubernetes.io/pod-index", "controller-revision-hash")
 _RESERVED_POD_FIELDS = ("hostname", "subdomain", "restartPolicy", "setHostnameAsFQDN", "hostNetwork", "nodeName")
-_PROBES = "The probes are fixed, because others could stop the container during a quorum loss or maintenance."
+_PROBES = "The probes are fixed, because others could stop a container that is only waiting or busy."
 _DIAGNOSIS = "The operator reads the cause of an exit from the termination message."
 #: Users cannot set these on the operator's containers. Each value explains why, or is "".
 _RESERVED_CONTAINER_FIELDS = {

@@ -1172,7 +1172,7 @@ spec:
                                   - name: log-shipper
                                     image: registry.example.com/shipper:1.4
 
-                            You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+                            You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, node name, restart policy or network settings. A null value cannot remove the containers or volumes.
 
                             The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
@@ -1900,7 +1900,7 @@ spec:
                               - name: log-shipper
                                 image: registry.example.com/shipper:1.4
 
-                        You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+                        You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, node name, restart policy or network settings. A null value cannot remove the containers or volumes.
 
                         The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                       type: object
@@ -1990,7 +1990,7 @@ spec:
                                   - name: log-shipper
                                     image: registry.example.com/shipper:1.4
 
-                            You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, restart policy or network settings.
+                            You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, node name, restart policy or network settings. A null value cannot remove the containers or volumes.
 
                             The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                           type: object
