@@ -28,6 +28,7 @@ from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from integration.etcd_processes import VERSIONS, LocalEtcd, etcd_program, free_ports, local_etcd
@@ -208,6 +209,21 @@ async def test_rollback_to_an_empty_fenced_cluster_reports_the_fence(tmp_path: P
         keys, revision = await client.count(endpoint)
         assert (keys, (await client.hash_kv(endpoint, revision)).compact_revision) == (0, revision)
         assert await client.put(endpoint, b"key", b"value") > REVISION_BUMP
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_data_from_the_middle_of_a_scale_up_can_be_staged(tmp_path: Path, version: str) -> None:
+    learner_count = 2 if minor_number(version) >= MULTIPLE_LEARNERS_VERSION else 1
+    applied = make_applied(cluster_id=None, members=1, version=version, bootstrap_id="restored")
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        for number, port in enumerate(free_ports(learner_count)):
+            await etcd.etcdctl("member", "add", f"l{number}", "--learner", f"--peer-urls=https://127.0.0.1:{port}")
+        await etcd.client.put(etcd.endpoint("m0"), b"key", VALUE)
+        await etcd.members["m0"].stop()
+
+        await stage_and_start(etcd, applied, "rollback")
+        assert (await etcd.client.count(etcd.endpoint("m0")))[0] == 1
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -23,7 +23,8 @@ from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.backup.store_access import StoreAccess
-from etcd_operator.core.etcd.config import etcd_command
+from etcd_operator.core.etcd.config import MAX_LEARNERS, etcd_command
+from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.helper.pod import Purpose, helper_pod, loopback_tls
 from etcd_operator.core.helper.protocol import STAGING_SUFFIX
 from etcd_operator.core.kube.names import Manifest
@@ -206,6 +207,8 @@ def _standalone_etcd(applied: AppliedCluster, directory: str, tls: str) -> Manif
         f"--quota-backend-bytes={applied.spec.options.quota_backend_bytes.bytes}",
         *loopback_tls(tls),
     )
+    if minor_number(applied.spec.version) >= MULTIPLE_LEARNERS_VERSION:
+        command.append(f"--max-learners={MAX_LEARNERS}")  # etcd exits if its data lists more learners.
     probe = {
         "httpGet": {"path": STANDALONE_READINESS_PATH, "port": _HEALTH_PORT},
         "periodSeconds": 1,
