@@ -14,6 +14,7 @@ from model.simulator.world import World
 POLICY = Forbidden(status=403, reason="Forbidden", message="denied by a policy")
 WEBHOOK = Unavailable(status=500, reason="InternalError", message="failed calling webhook")
 RESOURCES = {"requests": {"memory": "2Gi"}}
+LIMITED = {**RESOURCES, "limits": {"memory": "2Gi"}}
 
 
 def pod_uids(world: World) -> set[str]:
@@ -137,3 +138,55 @@ def test_restoring_the_spec_clears_a_reverted_rollout() -> None:
         world.apply(spec(1))
         world.settle()
         assert not world.has_condition_reason("RolloutReverted")
+
+
+def require_memory_limit(world: World) -> None:
+    """Reject the StatefulSet controller's pods unless they have a memory limit, as a ResourceQuota can."""
+    world.kubernetes.admits = lambda pod: pod["spec"]["containers"][0]["resources"] == LIMITED
+
+
+def lose_pods(world: World, *names: str) -> None:
+    for name in names:
+        world.store.delete("Pod", name)
+
+
+def hibernate_and_resume(world: World) -> None:
+    world.apply(spec(hibernation="Enabled"))
+    run_until(world, lambda: not world.store.all("Pod"))
+    world.apply(spec())
+
+
+#: Each leaves members without a pod, and is paired with the desired number of members.
+MISSING_PODS: dict[str, tuple[int, Callable[[World], None]]] = {
+    "one member": (3, lambda world: lose_pods(world, "a-1")),
+    "quorum": (3, lambda world: lose_pods(world, "a-0", "a-2")),
+    "resume": (3, hibernate_and_resume),
+    "scale-up": (5, lambda world: world.apply(spec(5))),
+}
+
+
+@pytest.mark.parametrize("scenario", MISSING_PODS)
+def test_corrected_spec_reaches_members_whose_pods_are_rejected(scenario: str) -> None:
+    members, start = MISSING_PODS[scenario]
+    with closing(steady_cluster()) as world:
+        assert world.write()
+        require_memory_limit(world)
+        start(world)
+        run(world, 10)
+        assert len(pod_uids(world)) < members
+
+        world.apply(spec(members, resources=LIMITED))
+        run(world, 60)
+        world.settle()
+        assert [pod["spec"]["containers"][0]["resources"] for pod in world.store.all("Pod")] == [LIMITED] * members
+        assert condition(world, "Progressing")["reason"] == "Reconciled"
+        assert world.write()
+
+
+def test_members_without_pods_do_not_change_their_version_together() -> None:
+    with closing(steady_cluster(version="3.7.2")) as world:
+        require_memory_limit(world)
+        lose_pods(world, "a-0", "a-2")
+        world.apply(spec(version="3.7.3", resources=LIMITED))
+        run(world, 90)
+        assert len(pod_uids(world)) == 1

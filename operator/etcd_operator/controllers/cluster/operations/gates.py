@@ -88,7 +88,7 @@ class Action(Enum):
         action="Restart a member",
         waits_for=(OperationName.MEMBERSHIP_CHANGE,),
         needs=_STABLE,
-        note="A member whose etcd cannot start is restarted at once, because the restart may fix it. The "
+        note="A member whose etcd cannot start, or whose pod is not created, gets the new spec without waiting. The "
         "staging of a restore does not count, because it may need the new spec.",
     )
     RESTART_MEMBER_BEFORE_SCALE_UP = Gate(

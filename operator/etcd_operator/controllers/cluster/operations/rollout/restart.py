@@ -5,6 +5,8 @@ the member to recover. Members that are down go first, because the change may fi
 transfers leadership and goes last. A member that does not recover stops the rollout.
 """
 
+from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT
+
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
@@ -108,13 +110,25 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
         pod = member.active_pod
         if pod is None or not is_outdated(state.applied, member.name, pod):
             return blocker  # An outdated pod can still restart with its current version.
-    if member.cannot_run:
+    if member.cannot_run or _needs_new_spec_for_pod(state, member):
         return _unproven_spec_blocker(state, member)
     if member.is_in_maintenance:
         return Blocker(Need.NO_MAINTENANCE, member.unhealthy_message)
     if state.version_mismatch and state.applied.hash_of(member.name) != state.applied.target_hash:
         return Blocker(None, state.version_mismatch)
     return find_blocker(state, action, exempt=member)
+
+
+def _needs_new_spec_for_pod(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member's pod is not being created, which the new spec may correct.
+
+    The StatefulSet creates all missing pods from one template. A new etcd version must not reach them all at once.
+    """
+    applied, since = state.applied, state.observed.pods_missing_since
+    if member.pod is not None or since is None or state.observed.at - since < POD_CREATION_TIMEOUT:
+        return False
+    return applied.is_rolling_out and applied.with_spec_of(applied.target_hash).spec.version == applied.spec.version
+
 
 
 def _downgrade_blocker(state: ClusterState, member: MemberState) -> Blocker | None:
