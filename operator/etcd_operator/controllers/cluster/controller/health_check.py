@@ -19,8 +19,6 @@ SIZE_STEP_FRACTION = 0.01
 class HealthCheck:
     """The endpoints of a cluster's running members, and a digest of their responses in the last full reconcile."""
 
-    __slots__ = ("_digests", "_endpoints", "_size_step_bytes", "_turn")
-
     def __init__(self, endpoints: Mapping[str, Endpoint], state: ClusterState) -> None:
         self._endpoints = endpoints
         self._size_step_bytes = max(1.0, SIZE_STEP_FRACTION * state.applied.spec.options.quota_backend_bytes.bytes)

@@ -192,8 +192,8 @@ class Blocker:
     message: str
 
 
-def find_blocker(state: ClusterState, action: Action, *, exempt: MemberState | None = None) -> Blocker | None:
-    """Return why the action must wait, or `None` if it may proceed. The needs do not apply to the member `exempt`."""
+def find_blocker(state: ClusterState, action: Action, *, exempt: Sequence[MemberState] = ()) -> Blocker | None:
+    """Return why the action must wait, or `None` if it may proceed. The needs do not apply to `exempt` members."""
     if blocker := find_unfinished_operation(state, action):
         return blocker
     blockers = (check_need(state, need, exempt=exempt) for need in action.value.needs)
@@ -208,9 +208,9 @@ def find_unfinished_operation(state: ClusterState, action: Action) -> Blocker | 
     return None
 
 
-def check_need(state: ClusterState, need: Need, *, exempt: MemberState | None = None) -> Blocker | None:
+def check_need(state: ClusterState, need: Need, *, exempt: Sequence[MemberState] = ()) -> Blocker | None:
     """Return a blocker if the cluster does not meet the need, otherwise `None`."""
-    members = [member for member in state.membership.members if member is not exempt]
+    members = [member for member in state.membership.members if member not in exempt]
     messages = _describe_unmet_need(state, need, members)
     return Blocker(need, messages[0]) if messages else None
 

@@ -59,8 +59,8 @@ def test_operation_is_reported_before_a_need() -> None:
 def test_needs_do_not_apply_to_the_exempt_member() -> None:
     state = make_state(down(observation(), "a-2"))
     first, _, stopped = state.membership.members
-    assert find_blocker(state, Action.RESTART_MEMBER, exempt=stopped) is None
-    assert find_blocker(state, Action.RESTART_MEMBER, exempt=first) is not None
+    assert find_blocker(state, Action.RESTART_MEMBER, exempt=[stopped]) is None
+    assert find_blocker(state, Action.RESTART_MEMBER, exempt=[first]) is not None
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,6 @@ the member to recover. Members that are down go first, because the change may fi
 transfers leadership and goes last. A member that does not recover stops the rollout.
 """
 
-from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT
-
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
@@ -19,6 +17,7 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
     restart_precedes_scale_up,
 )
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
+from etcd_operator.controllers.cluster.operations.rollout.revert import POD_CREATION_TIMEOUT
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.applied.cluster import is_outdated
 from etcd_operator.controllers.cluster.state.applied.downgrade import (
@@ -116,7 +115,7 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
         return Blocker(Need.NO_MAINTENANCE, member.unhealthy_message)
     if state.version_mismatch and state.applied.hash_of(member.name) != state.applied.target_hash:
         return Blocker(None, state.version_mismatch)
-    return find_blocker(state, action, exempt=member)
+    return find_blocker(state, action, exempt=[member])
 
 
 def _needs_new_spec_for_pod(state: ClusterState, member: MemberState) -> bool:
@@ -128,7 +127,6 @@ def _needs_new_spec_for_pod(state: ClusterState, member: MemberState) -> bool:
     if member.pod is not None or since is None or state.observed.at - since < POD_CREATION_TIMEOUT:
         return False
     return applied.is_rolling_out and applied.with_spec_of(applied.target_hash).spec.version == applied.spec.version
-
 
 
 def _downgrade_blocker(state: ClusterState, member: MemberState) -> Blocker | None:

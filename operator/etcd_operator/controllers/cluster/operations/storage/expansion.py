@@ -309,7 +309,7 @@ def _is_safe_to_delete(state: ClusterState, member: str) -> bool:
     if members.list is None or members.has_corruption_alarm or not _holds_only_known_data(state, member):
         return False
     all_are_voters = len(members.list.members) == len(members.members) and not members.learners
-    return all_are_voters and not _replication_blocker(state, members.members)
+    return all_are_voters and not _replication_blocker(state)
 
 
 def _holds_only_known_data(state: ClusterState, member: str, member_id: str = "") -> bool:
@@ -372,23 +372,14 @@ def _replacement_blocker(state: ClusterState, member: MemberState) -> Blocker | 
     action = Action.REPLACE_FULL_VOLUME if _has_full_small_volume(state) else Action.REPLACE_VOLUME
     if not member.is_disk_full:
         return restart_blocker(state, member, action)
-    others = tuple(candidate for candidate in state.membership.members if candidate is not member)
-    return restart_blocker(state, member, action) or _replication_blocker(state, others)
+    return restart_blocker(state, member, action) or _replication_blocker(state)
 
 
-def _replication_blocker(state: ClusterState, members: tuple[MemberState, ...]) -> Blocker | None:
-    """Return why one of the members may lack data, or `None` if all are caught up and the quorum is confirmed.
-
-    Members with a full volume are ignored.
-    """
-    for member in members:
-        if member.is_disk_full:
-            continue
-        if not member.healthy:
-            return Blocker(Need.HEALTHY, member.unhealthy_message)
-        if not state.membership.is_caught_up(member):
-            return Blocker(Need.CAUGHT_UP, f"Member {member.name} is catching up.")
-    return check_need(state, Need.QUORUM)
+def _replication_blocker(state: ClusterState) -> Blocker | None:
+    """Return why a member may lack data, or `None` if none does. Members with a full volume are ignored."""
+    full = [member for member in state.membership.members if member.is_disk_full]
+    blockers = (check_need(state, need, exempt=full) for need in (Need.HEALTHY, Need.CAUGHT_UP, Need.QUORUM))
+    return next(filter(None, blockers), None)
 
 
 def _next_to_replace(state: ClusterState) -> MemberState | None:

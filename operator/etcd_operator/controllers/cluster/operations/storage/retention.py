@@ -170,8 +170,8 @@ def _directories_to_delete(state: ClusterState, member: MemberState) -> tuple[st
 
 def _is_cleanup_safe(state: ClusterState, target: MemberState) -> bool:
     """Whether nothing can need the old data. `target` may be unhealthy if its volume is full, as that may be why."""
-    exempt = target if target.has_problem(Reason.DISK_FULL) else None
+    exempt = [target] if target.has_problem(Reason.DISK_FULL) else []
     if state.is_blocked(Scope.DATA_OPERATIONS) or find_blocker(state, Action.DELETE_OLD_DATA, exempt=exempt):
         return False
-    others = (member for member in state.membership.members if member is not exempt)
+    others = (member for member in state.membership.members if member not in exempt)
     return not any(state.applied.member_record(member.name).joining for member in others)
