@@ -13,8 +13,9 @@ import structlog
 
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost, NotFound
-from etcd_operator.clients.kube.resources import BY_KIND
+from etcd_operator.clients.kube.resources import BY_KIND, LIMITRANGES
 from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
@@ -136,9 +137,18 @@ class Executor:
             case _:
                 raise TypeError(f"{type(self).__name__} cannot send {type(step).__name__}")
 
+    async def complete_helper(self, manifest: Manifest) -> Manifest:
+        """Give a helper pod or Job its pull secrets, and resources that its namespace allows. Raises `KubeError`.
+
+        Any other object is returned unchanged.
+        """
+        if has_default_resources(manifest):
+            manifest = fit_resources(manifest, await self.kube.list(LIMITRANGES, manifest["metadata"]["namespace"]))
+        return with_pull_secrets(manifest, self.context.settings.agent_pull_secrets)
+
     async def _create(self, step: Create) -> None:
         try:
-            await self.kube.create(with_pull_secrets(step.manifest, self.context.settings.agent_pull_secrets))
+            await self.kube.create(await self.complete_helper(step.manifest))
         except Conflict as error:
             if not (step.may_exist and error.already_exists):
                 raise

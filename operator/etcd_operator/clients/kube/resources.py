@@ -47,6 +47,7 @@ def _custom(kind: str, plural: str) -> Resource:
 
 CONFIGMAPS = _core("ConfigMap", "configmaps")
 EVENTS = _core("Event", "events")
+LIMITRANGES = _core("LimitRange", "limitranges")
 NAMESPACES = _core("Namespace", "namespaces", namespaced=False)
 NODES = _core("Node", "nodes", namespaced=False)
 PODS = _core("Pod", "pods")

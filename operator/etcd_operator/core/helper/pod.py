@@ -54,6 +54,8 @@ class Purpose(StrEnum):
     RELAY = "relay"
     #: Restores a backup into a new data directory on a member's volume. Task: that directory's ID and the claim's UID.
     RESTORE = "restore"
+    #: Tests a backup store or lists its backups. Task: a digest of the store and the agent's arguments.
+    STORE = "store"
     #: Receives a snapshot file from the kubectl plugin. Task: the SHA-256 digest of the file.
     UPLOAD = "upload"
     #: Mounts a temporary volume, to show that it can be provisioned. Task: the volume's size and StorageClass.
@@ -132,6 +134,11 @@ def loopback_tls(folder: str) -> tuple[str, ...]:
     )
 
 
+def pod_of(manifest: Manifest) -> Manifest:
+    """Return the pod template of a Job, or a pod itself."""
+    return manifest["spec"]["template"] if manifest["kind"] == "Job" else manifest
+
+
 def with_pull_secrets(manifest: Manifest, names: Sequence[str]) -> Manifest:
     """Add the pull secrets of the agent's image to a helper pod or Job. Other objects are returned unchanged.
 
@@ -140,7 +147,6 @@ def with_pull_secrets(manifest: Manifest, names: Sequence[str]) -> Manifest:
     if not names or manifest["kind"] not in ("Pod", "Job") or PURPOSE_LABEL not in KubeObject(manifest).labels:
         return manifest
     result = deepcopy(manifest)
-    pod = result["spec"]["template"] if result["kind"] == "Job" else result
-    secrets = pod["spec"].setdefault("imagePullSecrets", [])
+    secrets = pod_of(result)["spec"].setdefault("imagePullSecrets", [])
     secrets += [{"name": name} for name in names if {"name": name} not in secrets]
     return result

@@ -10,7 +10,7 @@ from etcd_operator.api.pods import HelperSpec, PodTemplate
 from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items, merge
-from etcd_operator.core.kube.names import INHERITED_SETTINGS, SETTINGS_DIGEST, Manifest
+from etcd_operator.core.kube.names import CUSTOM_RESOURCES, INHERITED_SETTINGS, SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.pod_template import (
     container_patch,
     inherited_template,
@@ -52,7 +52,7 @@ def helper_settings(cluster: EtcdClusterSpec) -> HelperSpec:
 
 
 def _inherited_cpu_limit(cluster: EtcdClusterSpec) -> PodTemplate:
-    """Lower the default CPU limit to that of the members, which is known to be within the namespace's LimitRange."""
+    """Lower the default CPU limit to that of the members, because a ResourceQuota may have no room for more."""
     limit = cluster.resources.get("limits", {}).get("cpu")
     cores = parse_quantity(limit)
     if not cores or cores >= CPU_LIMIT_CORES:
@@ -137,6 +137,8 @@ def apply_settings(pod: Manifest, settings: HelperSpec, *, skip_containers: Coll
     # The user's init containers prepare the pod, so they run before the first step of the task.
     if init_containers := overlay["spec"].pop("initContainers", None):
         spec["initContainers"] = [*init_containers, *spec.get("initContainers", ())]
+    if settings.resources is not None:
+        overlay = merge(overlay, {"metadata": {"annotations": {CUSTOM_RESOURCES: "true"}}}, keep_nulls=True)
     customized: Manifest = merge({**pod, "spec": spec}, overlay)
     return customized
 

@@ -70,6 +70,10 @@ PURPOSE_LABEL = f"{GROUP}/purpose"
 TASK_ANNOTATION = f"{GROUP}/task"
 #: On helper pods: the comma-separated names of the operator's containers, in the order in which they run.
 TASK_CONTAINERS = f"{GROUP}/task-containers"
+#: On a pod that uses only a backup store: its own name, by which its NetworkPolicy selects it.
+STORE_POD_LABEL = f"{GROUP}/store-pod"
+#: On helper pods whose resources the user has set. The operator does not fit those into a LimitRange.
+CUSTOM_RESOURCES = f"{GROUP}/custom-resources"
 #: On a backup's pod that the operator stopped because it made no progress: the message for the status.
 STALL_MESSAGE = f"{GROUP}/stall-message"
 #: On helper pods, Jobs and claim templates, which are immutable: a digest of the user's settings for them.

@@ -81,9 +81,9 @@
 - apiGroups: [cert-manager.io]
   resources: [certificaterequests]
   verbs: [list, create, delete]
-# Check that a replacement pod or volume fits within the quota.
+# Check that a replacement pod or volume fits within the quota, and fit helper pods into a LimitRange.
 - apiGroups: [""]
-  resources: [resourcequotas]
+  resources: [limitranges, resourcequotas]
   verbs: [list]
 # Record events, and read events that explain why a pod or volume is not ready.
 - apiGroups: [""]

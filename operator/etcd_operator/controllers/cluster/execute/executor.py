@@ -32,7 +32,6 @@ from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_err
 from etcd_operator.controllers.cluster.state.observation import Objects, copy_write, expansion_write, write_version
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
-from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import CLUSTER_LABEL, DIGEST, STORAGE_REQUEST, Manifest
@@ -131,10 +130,14 @@ class ClusterExecutor(Executor):
 
     async def send(self, step: steps.Step) -> None:
         match step:
-            case steps.CheckDeletion() | steps.CheckReplacement() | steps.CheckApply():
+            case steps.CheckDeletion():
                 await run_check(self.kube, step)
+            case steps.CheckReplacement():
+                await run_check(self.kube, replace(step, new=await self.complete_helper(step.new)))
+            case steps.CheckApply():
+                await run_check(self.kube, replace(step, manifest=await self.complete_helper(step.manifest)))
             case steps.Apply():
-                manifest = with_pull_secrets(step.manifest, self.context.settings.agent_pull_secrets)
+                manifest = await self.complete_helper(step.manifest)
                 live = await _apply(self, manifest, absent=step.absent)
                 _record_mutation(manifest, live, self.accepted_mutations)
             case steps.IssueCA():
