@@ -128,7 +128,7 @@ spec:
                   pattern: ^[A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*$
                   default: UTC
                 store:
-                  description: Storage for the backups.
+                  description: Storage for the backups. A new or changed store is tested at once.
                   type: object
                   x-kubernetes-validations:
                     - message: must specify exactly one of s3, gcs, azure or volume
@@ -144,23 +144,66 @@ spec:
                         - fieldPath: .pathStyle
                           message: must be true if endpoint is an IP address
                           rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                        - fieldPath: .kmsKeyID
+                          message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                          rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                            != ''AES256'''
                         - fieldPath: .caRef
                           message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
                             endpoint, or omit caRef
                           rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                        - fieldPath: .storageClass
+                          message: must not be an archive class, whose objects can be neither verified nor restored
+                            without a retrieval request
+                          rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'', ''DEEP_ARCHIVE''])'
                       properties:
-                        bucket:
-                          description: Name of the bucket, which must exist.
-                          type: string
-                          minLength: 1
-                          maxLength: 222
-                          pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         prefix:
                           description: Prefix for object names, such as tenant-a/.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                           default: ''
+                        caRef:
+                          description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                            needed for a publicly trusted CA.
+                          type: object
+                          required:
+                            - name
+                          properties:
+                            name:
+                              description: Name of the object.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                        proxyURL:
+                          description: |-
+                            URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                            If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                          type: string
+                          maxLength: 300
+                          pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        storageClass:
+                          description: |-
+                            Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                            Defaults to that of the store. The class must allow reads at any time.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          pattern: ^[A-Za-z0-9_-]+$
+                        serviceAccountName:
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                        bucket:
+                          description: Name of the bucket, which must exist.
+                          type: string
+                          minLength: 1
+                          maxLength: 222
+                          pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         region:
                           description: The bucket's region.
                           type: string
@@ -193,9 +236,45 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                        checksum:
+                          description: |-
+                            Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+                            If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+                          type: string
+                          enum:
+                            - SHA256
+                            - None
+                        serverSideEncryption:
+                          description: Encryption that uploads request from the store. If omitted, the default of
+                            the bucket applies.
+                          type: string
+                          enum:
+                            - AES256
+                            - aws:kms
+                            - aws:kms:dsse
+                        kmsKeyID:
+                          description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted, the
+                            store chooses the key.
+                          type: string
+                          minLength: 1
+                          maxLength: 512
+                          pattern: ^[A-Za-z0-9:/_.-]+$
+                    gcs:
+                      description: Google Cloud Storage.
+                      type: object
+                      required:
+                        - bucket
+                      properties:
+                        prefix:
+                          description: Prefix for object names, such as tenant-a/.
+                          type: string
+                          maxLength: 256
+                          pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                          default: ''
                         caRef:
-                          description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
-                            trusted CA.
+                          description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                            needed for a publicly trusted CA.
                           type: object
                           required:
                             - name
@@ -205,30 +284,35 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                        proxyURL:
+                          description: |-
+                            URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                            If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                          type: string
+                          maxLength: 300
+                          pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        storageClass:
+                          description: |-
+                            Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                            Defaults to that of the store. The class must allow reads at any time.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          pattern: ^[A-Za-z0-9_-]+$
                         serviceAccountName:
                           description: ServiceAccount that provides the cloud identity for accessing the store.
                             It needs no RBAC permissions.
                           type: string
                           minLength: 1
                           maxLength: 253
-                    gcs:
-                      description: Google Cloud Storage.
-                      type: object
-                      required:
-                        - bucket
-                      properties:
                         bucket:
                           description: Name of the bucket, which must exist.
                           type: string
                           minLength: 1
                           maxLength: 222
                           pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                        prefix:
-                          description: Prefix for object names, such as tenant-a/.
-                          type: string
-                          maxLength: 256
-                          pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                          default: ''
                         credentialsRef:
                           description: |-
                             Secret with a Google service account key in credentials.json.
@@ -243,19 +327,63 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
-                        serviceAccountName:
-                          description: ServiceAccount that provides the cloud identity for accessing the store.
-                            It needs no RBAC permissions.
-                          type: string
-                          minLength: 1
-                          maxLength: 253
                     azure:
                       description: Azure Blob Storage.
                       type: object
                       required:
                         - account
                         - container
+                      x-kubernetes-validations:
+                        - fieldPath: .caRef
+                          message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                            endpoint, or omit caRef
+                          rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                        - fieldPath: .storageClass
+                          message: must not be an archive class, whose objects can be neither verified nor restored
+                            without a retrieval request
+                          rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                       properties:
+                        prefix:
+                          description: Prefix for object names, such as tenant-a/.
+                          type: string
+                          maxLength: 256
+                          pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                          default: ''
+                        caRef:
+                          description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                            needed for a publicly trusted CA.
+                          type: object
+                          required:
+                            - name
+                          properties:
+                            name:
+                              description: Name of the object.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                        proxyURL:
+                          description: |-
+                            URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                            If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                          type: string
+                          maxLength: 300
+                          pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        storageClass:
+                          description: |-
+                            Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                            Defaults to that of the store. The class must allow reads at any time.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          pattern: ^[A-Za-z0-9_-]+$
+                        serviceAccountName:
+                          description: ServiceAccount that provides the cloud identity for accessing the store.
+                            It needs no RBAC permissions.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                         account:
                           description: Name of the storage account.
                           type: string
@@ -268,12 +396,6 @@ spec:
                           minLength: 3
                           maxLength: 63
                           pattern: ^[a-z0-9][a-z0-9-]*$
-                        prefix:
-                          description: Prefix for blob names, such as tenant-a/.
-                          type: string
-                          maxLength: 256
-                          pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                          default: ''
                         endpoint:
                           description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                           type: string
@@ -293,12 +415,6 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
-                        serviceAccountName:
-                          description: ServiceAccount that provides the cloud identity for accessing the store.
-                            It needs no RBAC permissions.
-                          type: string
-                          minLength: 1
-                          maxLength: 253
                     volume:
                       description: A PersistentVolumeClaim in the same namespace.
                       type: object
@@ -632,14 +748,18 @@ spec:
                         description: etcd's cluster ID in hexadecimal.
                         type: string
                         maxLength: 512
+                checkedStore:
+                  description: Digest of the store settings that have passed a test of writing, reading and deleting.
+                  type: string
+                  maxLength: 512
                 sizeTrend:
                   description: Recent change in snapshot size, such as +12% in 7d.
                   type: string
                   maxLength: 512
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
-                    Degraded: a problem needs attention. Ready: the phase is Active or Suspended, even if no backup
-                    exists yet.'
+                    Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the
+                    store has passed its test.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -2340,23 +2340,67 @@ spec:
                                     - fieldPath: .pathStyle
                                       message: must be true if endpoint is an IP address
                                       rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                                    - fieldPath: .kmsKeyID
+                                      message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                                      rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                        != ''AES256'''
                                     - fieldPath: .caRef
                                       message: has no effect on an http:// endpoint, which is not encrypted. Use
                                         an https:// endpoint, or omit caRef
                                       rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                    - fieldPath: .storageClass
+                                      message: must not be an archive class, whose objects can be neither verified
+                                        nor restored without a retrieval request
+                                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                        ''DEEP_ARCHIVE''])'
                                   properties:
-                                    bucket:
-                                      description: Name of the bucket, which must exist.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 222
-                                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     prefix:
                                       description: Prefix for object names, such as tenant-a/.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                       default: ''
+                                    caRef:
+                                      description: Secret with the CA certificate of the server or the proxy in
+                                        ca.crt. Not needed for a publicly trusted CA.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                    proxyURL:
+                                      description: |-
+                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                      type: string
+                                      maxLength: 300
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    storageClass:
+                                      description: |-
+                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                        Defaults to that of the store. The class must allow reads at any time.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9_-]+$
+                                    serviceAccountName:
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    bucket:
+                                      description: Name of the bucket, which must exist.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 222
+                                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     region:
                                       description: The bucket's region.
                                       type: string
@@ -2389,9 +2433,45 @@ spec:
                                           type: string
                                           minLength: 1
                                           maxLength: 253
+                                    checksum:
+                                      description: |-
+                                        Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+                                        If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+                                      type: string
+                                      enum:
+                                        - SHA256
+                                        - None
+                                    serverSideEncryption:
+                                      description: Encryption that uploads request from the store. If omitted, the
+                                        default of the bucket applies.
+                                      type: string
+                                      enum:
+                                        - AES256
+                                        - aws:kms
+                                        - aws:kms:dsse
+                                    kmsKeyID:
+                                      description: ID, alias or ARN of the KMS key for serverSideEncryption. If
+                                        omitted, the store chooses the key.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 512
+                                      pattern: ^[A-Za-z0-9:/_.-]+$
+                                gcs:
+                                  description: Google Cloud Storage.
+                                  type: object
+                                  required:
+                                    - bucket
+                                  properties:
+                                    prefix:
+                                      description: Prefix for object names, such as tenant-a/.
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                      default: ''
                                     caRef:
-                                      description: Secret with the server's CA certificate in ca.crt. Not needed
-                                        for a publicly trusted CA.
+                                      description: Secret with the CA certificate of the server or the proxy in
+                                        ca.crt. Not needed for a publicly trusted CA.
                                       type: object
                                       required:
                                         - name
@@ -2401,30 +2481,35 @@ spec:
                                           type: string
                                           minLength: 1
                                           maxLength: 253
+                                    proxyURL:
+                                      description: |-
+                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                      type: string
+                                      maxLength: 300
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    storageClass:
+                                      description: |-
+                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                        Defaults to that of the store. The class must allow reads at any time.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9_-]+$
                                     serviceAccountName:
                                       description: ServiceAccount that provides the cloud identity for accessing
                                         the store. It needs no RBAC permissions.
                                       type: string
                                       minLength: 1
                                       maxLength: 253
-                                gcs:
-                                  description: Google Cloud Storage.
-                                  type: object
-                                  required:
-                                    - bucket
-                                  properties:
                                     bucket:
                                       description: Name of the bucket, which must exist.
                                       type: string
                                       minLength: 1
                                       maxLength: 222
                                       pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                    prefix:
-                                      description: Prefix for object names, such as tenant-a/.
-                                      type: string
-                                      maxLength: 256
-                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                      default: ''
                                     credentialsRef:
                                       description: |-
                                         Secret with a Google service account key in credentials.json.
@@ -2439,19 +2524,63 @@ spec:
                                           type: string
                                           minLength: 1
                                           maxLength: 253
-                                    serviceAccountName:
-                                      description: ServiceAccount that provides the cloud identity for accessing
-                                        the store. It needs no RBAC permissions.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
                                 azure:
                                   description: Azure Blob Storage.
                                   type: object
                                   required:
                                     - account
                                     - container
+                                  x-kubernetes-validations:
+                                    - fieldPath: .caRef
+                                      message: has no effect on an http:// endpoint, which is not encrypted. Use
+                                        an https:// endpoint, or omit caRef
+                                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                    - fieldPath: .storageClass
+                                      message: must not be an archive class, whose objects can be neither verified
+                                        nor restored without a retrieval request
+                                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                                   properties:
+                                    prefix:
+                                      description: Prefix for object names, such as tenant-a/.
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                      default: ''
+                                    caRef:
+                                      description: Secret with the CA certificate of the server or the proxy in
+                                        ca.crt. Not needed for a publicly trusted CA.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                    proxyURL:
+                                      description: |-
+                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                      type: string
+                                      maxLength: 300
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    storageClass:
+                                      description: |-
+                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                        Defaults to that of the store. The class must allow reads at any time.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9_-]+$
+                                    serviceAccountName:
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
                                     account:
                                       description: Name of the storage account.
                                       type: string
@@ -2464,12 +2593,6 @@ spec:
                                       minLength: 3
                                       maxLength: 63
                                       pattern: ^[a-z0-9][a-z0-9-]*$
-                                    prefix:
-                                      description: Prefix for blob names, such as tenant-a/.
-                                      type: string
-                                      maxLength: 256
-                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                      default: ''
                                     endpoint:
                                       description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
                                       type: string
@@ -2489,12 +2612,6 @@ spec:
                                           type: string
                                           minLength: 1
                                           maxLength: 253
-                                    serviceAccountName:
-                                      description: ServiceAccount that provides the cloud identity for accessing
-                                        the store. It needs no RBAC permissions.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
                                 volume:
                                   description: A PersistentVolumeClaim in the same namespace.
                                   type: object
@@ -2515,7 +2632,7 @@ spec:
                                       default: ''
                             name:
                               description: |-
-                                Name of the EtcdBackup that created the backup. Exactly one of name and snapshot must be set.
+                                Name of the EtcdBackup that created the backup.
 
                                 The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
                               type: string

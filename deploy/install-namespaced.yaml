@@ -310,6 +310,7 @@ rules:
 - apiGroups:
   - ''
   resources:
+  - limitranges
   - resourcequotas
   verbs:
   - list

@@ -918,6 +918,18 @@ spec:
                         minLength: 3
                         pattern: ^[a-z0-9]+$
                         type: string
+                      caRef:
+                        description: Secret with the CA certificate of the server or the proxy in ca.crt. Not needed
+                          for a publicly trusted CA.
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
                       container:
                         description: Name of the container, which must exist.
                         maxLength: 63
@@ -946,9 +958,18 @@ spec:
                         type: string
                       prefix:
                         default: ''
-                        description: Prefix for blob names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                        type: string
+                      proxyURL:
+                        description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                          If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                          to credentialsRef.'
+                        maxLength: 300
+                        pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
                         type: string
                       serviceAccountName:
                         description: ServiceAccount that provides the cloud identity for accessing the store. It
@@ -956,10 +977,29 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      storageClass:
+                        description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                          or Cool.
+
+
+                          Defaults to that of the store. The class must allow reads at any time.'
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-]+$
+                        type: string
                     required:
                     - account
                     - container
                     type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .caRef
+                      message: has no effect on an http:// endpoint, which is not encrypted. Use an https:// endpoint,
+                        or omit caRef
+                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                    - fieldPath: .storageClass
+                      message: must not be an archive class, whose objects can be neither verified nor restored
+                        without a retrieval request
+                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                   gcs:
                     description: Google Cloud Storage.
                     properties:
@@ -969,6 +1009,18 @@ spec:
                         minLength: 1
                         pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         type: string
+                      caRef:
+                        description: Secret with the CA certificate of the server or the proxy in ca.crt. Not needed
+                          for a publicly trusted CA.
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
                       credentialsRef:
                         description: 'Secret with a Google service account key in credentials.json.
 
@@ -989,11 +1041,30 @@ spec:
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
+                      proxyURL:
+                        description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                          If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                          to credentialsRef.'
+                        maxLength: 300
+                        pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        type: string
                       serviceAccountName:
                         description: ServiceAccount that provides the cloud identity for accessing the store. It
                           needs no RBAC permissions.
                         maxLength: 253
                         minLength: 1
+                        type: string
+                      storageClass:
+                        description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                          or Cool.
+
+
+                          Defaults to that of the store. The class must allow reads at any time.'
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-]+$
                         type: string
                     required:
                     - bucket
@@ -1008,8 +1079,8 @@ spec:
                         pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         type: string
                       caRef:
-                        description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
-                          trusted CA.
+                        description: Secret with the CA certificate of the server or the proxy in ca.crt. Not needed
+                          for a publicly trusted CA.
                         properties:
                           name:
                             description: Name of the object.
@@ -1019,6 +1090,17 @@ spec:
                         required:
                         - name
                         type: object
+                      checksum:
+                        description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                          services reject it.
+
+
+                          If omitted, an upload has the header, and is repeated without it if the store rejects
+                          the request.'
+                        enum:
+                        - SHA256
+                        - None
+                        type: string
                       credentialsRef:
                         description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary
                           credentials, AWS_SESSION_TOKEN.
@@ -1040,6 +1122,13 @@ spec:
                         maxLength: 512
                         pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         type: string
+                      kmsKeyID:
+                        description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted, the store
+                          chooses the key.
+                        maxLength: 512
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9:/_.-]+$
+                        type: string
                       pathStyle:
                         default: true
                         description: Whether to put the bucket name in the request path, which all servers support,
@@ -1051,6 +1140,15 @@ spec:
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
+                      proxyURL:
+                        description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                          If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                          to credentialsRef.'
+                        maxLength: 300
+                        pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        type: string
                       region:
                         default: us-east-1
                         description: The bucket's region.
@@ -1058,11 +1156,29 @@ spec:
                         minLength: 1
                         pattern: ^[A-Za-z0-9-]+$
                         type: string
+                      serverSideEncryption:
+                        description: Encryption that uploads request from the store. If omitted, the default of
+                          the bucket applies.
+                        enum:
+                        - AES256
+                        - aws:kms
+                        - aws:kms:dsse
+                        type: string
                       serviceAccountName:
                         description: ServiceAccount that provides the cloud identity for accessing the store. It
                           needs no RBAC permissions.
                         maxLength: 253
                         minLength: 1
+                        type: string
+                      storageClass:
+                        description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                          or Cool.
+
+
+                          Defaults to that of the store. The class must allow reads at any time.'
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-]+$
                         type: string
                     required:
                     - bucket
@@ -1071,10 +1187,18 @@ spec:
                     - fieldPath: .pathStyle
                       message: must be true if endpoint is an IP address
                       rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                    - fieldPath: .kmsKeyID
+                      message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                      rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                        != ''AES256'''
                     - fieldPath: .caRef
                       message: has no effect on an http:// endpoint, which is not encrypted. Use an https:// endpoint,
                         or omit caRef
                       rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                    - fieldPath: .storageClass
+                      message: must not be an archive class, whose objects can be neither verified nor restored
+                        without a retrieval request
+                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'', ''DEEP_ARCHIVE''])'
                   volume:
                     description: A PersistentVolumeClaim in the same namespace.
                     properties:
@@ -1224,6 +1348,12 @@ spec:
               keys:
                 description: Number of keys at status.revision.
                 type: integer
+              lockedUntil:
+                description: Time until which S3 Object Lock prevents the deletion of the stored backup, as reported
+                  when it was saved.
+                format: date-time
+                maxLength: 64
+                type: string
               member:
                 description: Name of the member that the snapshot was taken from.
                 maxLength: 512
@@ -1618,7 +1748,7 @@ spec:
                 - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and ms
                   rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
               store:
-                description: Storage for the backups.
+                description: Storage for the backups. A new or changed store is tested at once.
                 properties:
                   azure:
                     description: Azure Blob Storage.
@@ -1629,6 +1759,18 @@ spec:
                         minLength: 3
                         pattern: ^[a-z0-9]+$
                         type: string
+                      caRef:
+                        description: Secret with the CA certificate of the server or the proxy in ca.crt. Not needed
+                          for a publicly trusted CA.
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
                       container:
                         description: Name of the container, which must exist.
                         maxLength: 63
@@ -1657,9 +1799,18 @@ spec:
                         type: string
                       prefix:
                         default: ''
-                        description: Prefix for blob names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                        type: string
+                      proxyURL:
+                        description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                          If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                          to credentialsRef.'
+                        maxLength: 300
+                        pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
                         type: string
                       serviceAccountName:
                         description: ServiceAccount that provides the cloud identity for accessing the store. It
@@ -1667,10 +1818,29 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      storageClass:
+                        description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                          or Cool.
+
+
+                          Defaults to that of the store. The class must allow reads at any time.'
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-]+$
+                        type: string
                     required:
                     - account
                     - container
                     type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .caRef
+                      message: has no effect on an http:// endpoint, which is not encrypted. Use an https:// endpoint,
+                        or omit caRef
+                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                    - fieldPath: .storageClass
+                      message: must not be an archive class, whose objects can be neither verified nor restored
+                        without a retrieval request
+                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                   gcs:
                     description: Google Cloud Storage.
                     properties:
@@ -1680,6 +1850,18 @@ spec:
                         minLength: 1
                         pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         type: string
+                      caRef:
+                        description: Secret with the CA certificate of the server or the proxy in ca.crt. Not needed
+                          for a publicly trusted CA.
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
                       credentialsRef:
                         description: 'Secret with a Google service account key in credentials.json.
 
@@ -1700,11 +1882,30 @@ spec:
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
+                      proxyURL:
+                        description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                          If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                          to credentialsRef.'
+                        maxLength: 300
+                        pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        type: string
                       serviceAccountName:
                         description: ServiceAccount that provides the cloud identity for accessing the store. It
                           needs no RBAC permissions.
                         maxLength: 253
                         minLength: 1
+                        type: string
+                      storageClass:
+                        description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                          or Cool.
+
+
+                          Defaults to that of the store. The class must allow reads at any time.'
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-]+$
                         type: string
                     required:
                     - bucket
@@ -1719,8 +1920,8 @@ spec:
                         pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                         type: string
                       caRef:
-                        description: Secret with the server's CA certificate in ca.crt. Not needed for a publicly
-                          trusted CA.
+                        description: Secret with the CA certificate of the server or the proxy in ca.crt. Not needed
+                          for a publicly trusted CA.
                         properties:
                           name:
                             description: Name of the object.
@@ -1730,6 +1931,17 @@ spec:
                         required:
                         - name
                         type: object
+                      checksum:
+                        description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                          services reject it.
+
+
+                          If omitted, an upload has the header, and is repeated without it if the store rejects
+                          the request.'
+                        enum:
+                        - SHA256
+                        - None
+                        type: string
                       credentialsRef:
                         description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary
                           credentials, AWS_SESSION_TOKEN.
@@ -1751,6 +1963,13 @@ spec:
                         maxLength: 512
                         pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         type: string
+                      kmsKeyID:
+                        description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted, the store
+                          chooses the key.
+                        maxLength: 512
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9:/_.-]+$
+                        type: string
                       pathStyle:
                         default: true
                         description: Whether to put the bucket name in the request path, which all servers support,
@@ -1762,6 +1981,15 @@ spec:
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
+                      proxyURL:
+                        description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                          If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                          to credentialsRef.'
+                        maxLength: 300
+                        pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                        type: string
                       region:
                         default: us-east-1
                         description: The bucket's region.
@@ -1769,11 +1997,29 @@ spec:
                         minLength: 1
                         pattern: ^[A-Za-z0-9-]+$
                         type: string
+                      serverSideEncryption:
+                        description: Encryption that uploads request from the store. If omitted, the default of
+                          the bucket applies.
+                        enum:
+                        - AES256
+                        - aws:kms
+                        - aws:kms:dsse
+                        type: string
                       serviceAccountName:
                         description: ServiceAccount that provides the cloud identity for accessing the store. It
                           needs no RBAC permissions.
                         maxLength: 253
                         minLength: 1
+                        type: string
+                      storageClass:
+                        description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                          or Cool.
+
+
+                          Defaults to that of the store. The class must allow reads at any time.'
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[A-Za-z0-9_-]+$
                         type: string
                     required:
                     - bucket
@@ -1782,10 +2028,18 @@ spec:
                     - fieldPath: .pathStyle
                       message: must be true if endpoint is an IP address
                       rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                    - fieldPath: .kmsKeyID
+                      message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                      rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                        != ''AES256'''
                     - fieldPath: .caRef
                       message: has no effect on an http:// endpoint, which is not encrypted. Use an https:// endpoint,
                         or omit caRef
                       rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                    - fieldPath: .storageClass
+                      message: must not be an archive class, whose objects can be neither verified nor restored
+                        without a retrieval request
+                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'', ''DEEP_ARCHIVE''])'
                   volume:
                     description: A PersistentVolumeClaim in the same namespace.
                     properties:
@@ -1843,10 +2097,14 @@ spec:
           status:
             description: Observed state of the backup schedule.
             properties:
+              checkedStore:
+                description: Digest of the store settings that have passed a test of writing, reading and deleting.
+                maxLength: 512
+                type: string
               conditions:
                 description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
-                  Degraded: a problem needs attention. Ready: the phase is Active or Suspended, even if no backup
-                  exists yet.'
+                  Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the store
+                  has passed its test.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -2746,8 +3004,7 @@ spec:
                           of a snapshot file to import.
                         properties:
                           name:
-                            description: 'Name of the EtcdBackup that created the backup. Exactly one of name and
-                              snapshot must be set.
+                            description: 'Name of the EtcdBackup that created the backup.
 
 
                               The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the
@@ -2799,6 +3056,18 @@ spec:
                                     minLength: 3
                                     pattern: ^[a-z0-9]+$
                                     type: string
+                                  caRef:
+                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                      Not needed for a publicly trusted CA.
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
                                   container:
                                     description: Name of the container, which must exist.
                                     maxLength: 63
@@ -2828,9 +3097,19 @@ spec:
                                     type: string
                                   prefix:
                                     default: ''
-                                    description: Prefix for blob names, such as tenant-a/.
+                                    description: Prefix for object names, such as tenant-a/.
                                     maxLength: 256
                                     pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    type: string
+                                  proxyURL:
+                                    description: 'URL of the HTTP proxy through which pods reach the store, such
+                                      as http://proxy.example:3128.
+
+
+                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
+                                      USER:PASSWORD to credentialsRef.'
+                                    maxLength: 300
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
                                     type: string
                                   serviceAccountName:
                                     description: ServiceAccount that provides the cloud identity for accessing the
@@ -2838,10 +3117,29 @@ spec:
                                     maxLength: 253
                                     minLength: 1
                                     type: string
+                                  storageClass:
+                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                      NEARLINE or Cool.
+
+
+                                      Defaults to that of the store. The class must allow reads at any time.'
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
+                                    type: string
                                 required:
                                 - account
                                 - container
                                 type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .caRef
+                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
+                                    https:// endpoint, or omit caRef
+                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                - fieldPath: .storageClass
+                                  message: must not be an archive class, whose objects can be neither verified nor
+                                    restored without a retrieval request
+                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                               gcs:
                                 description: Google Cloud Storage.
                                 properties:
@@ -2851,6 +3149,18 @@ spec:
                                     minLength: 1
                                     pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     type: string
+                                  caRef:
+                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                      Not needed for a publicly trusted CA.
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
                                   credentialsRef:
                                     description: 'Secret with a Google service account key in credentials.json.
 
@@ -2872,11 +3182,31 @@ spec:
                                     maxLength: 256
                                     pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                     type: string
+                                  proxyURL:
+                                    description: 'URL of the HTTP proxy through which pods reach the store, such
+                                      as http://proxy.example:3128.
+
+
+                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
+                                      USER:PASSWORD to credentialsRef.'
+                                    maxLength: 300
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    type: string
                                   serviceAccountName:
                                     description: ServiceAccount that provides the cloud identity for accessing the
                                       store. It needs no RBAC permissions.
                                     maxLength: 253
                                     minLength: 1
+                                    type: string
+                                  storageClass:
+                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                      NEARLINE or Cool.
+
+
+                                      Defaults to that of the store. The class must allow reads at any time.'
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
                                     type: string
                                 required:
                                 - bucket
@@ -2891,8 +3221,8 @@ spec:
                                     pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                     type: string
                                   caRef:
-                                    description: Secret with the server's CA certificate in ca.crt. Not needed for
-                                      a publicly trusted CA.
+                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                      Not needed for a publicly trusted CA.
                                     properties:
                                       name:
                                         description: Name of the object.
@@ -2902,6 +3232,17 @@ spec:
                                     required:
                                     - name
                                     type: object
+                                  checksum:
+                                    description: 'Checksum header of uploads. Object Lock requires it, and some
+                                      S3-compatible services reject it.
+
+
+                                      If omitted, an upload has the header, and is repeated without it if the store
+                                      rejects the request.'
+                                    enum:
+                                    - SHA256
+                                    - None
+                                    type: string
                                   credentialsRef:
                                     description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
                                       and, for temporary credentials, AWS_SESSION_TOKEN.
@@ -2924,6 +3265,13 @@ spec:
                                     maxLength: 512
                                     pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                     type: string
+                                  kmsKeyID:
+                                    description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                      the store chooses the key.
+                                    maxLength: 512
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9:/_.-]+$
+                                    type: string
                                   pathStyle:
                                     default: true
                                     description: Whether to put the bucket name in the request path, which all servers
@@ -2935,6 +3283,16 @@ spec:
                                     maxLength: 256
                                     pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                     type: string
+                                  proxyURL:
+                                    description: 'URL of the HTTP proxy through which pods reach the store, such
+                                      as http://proxy.example:3128.
+
+
+                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
+                                      USER:PASSWORD to credentialsRef.'
+                                    maxLength: 300
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    type: string
                                   region:
                                     default: us-east-1
                                     description: The bucket's region.
@@ -2942,11 +3300,29 @@ spec:
                                     minLength: 1
                                     pattern: ^[A-Za-z0-9-]+$
                                     type: string
+                                  serverSideEncryption:
+                                    description: Encryption that uploads request from the store. If omitted, the
+                                      default of the bucket applies.
+                                    enum:
+                                    - AES256
+                                    - aws:kms
+                                    - aws:kms:dsse
+                                    type: string
                                   serviceAccountName:
                                     description: ServiceAccount that provides the cloud identity for accessing the
                                       store. It needs no RBAC permissions.
                                     maxLength: 253
                                     minLength: 1
+                                    type: string
+                                  storageClass:
+                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                      NEARLINE or Cool.
+
+
+                                      Defaults to that of the store. The class must allow reads at any time.'
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
                                     type: string
                                 required:
                                 - bucket
@@ -2955,10 +3331,19 @@ spec:
                                 - fieldPath: .pathStyle
                                   message: must be true if endpoint is an IP address
                                   rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                                - fieldPath: .kmsKeyID
+                                  message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                                  rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                    != ''AES256'''
                                 - fieldPath: .caRef
                                   message: has no effect on an http:// endpoint, which is not encrypted. Use an
                                     https:// endpoint, or omit caRef
                                   rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                - fieldPath: .storageClass
+                                  message: must not be an archive class, whose objects can be neither verified nor
+                                    restored without a retrieval request
+                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                    ''DEEP_ARCHIVE''])'
                               volume:
                                 description: A PersistentVolumeClaim in the same namespace.
                                 properties:
@@ -6481,9 +6866,16 @@ spec:
                     description: Location of a stored backup, for example from another Kubernetes cluster, or of
                       a snapshot file to import.
                     properties:
+                      latest:
+                        description: 'Set to true, instead of name, to select the latest backup in the store when
+                          the restore starts.
+
+
+                          The restore fails if the store has backups of several clusters, or if the latest one may
+                          lack the data of earlier ones. Safety snapshots are not selected.'
+                        type: boolean
                       name:
-                        description: 'Name of the EtcdBackup that created the backup. Exactly one of name and snapshot
-                          must be set.
+                        description: 'Name of the EtcdBackup that created the backup.
 
 
                           The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
@@ -6534,6 +6926,18 @@ spec:
                                 minLength: 3
                                 pattern: ^[a-z0-9]+$
                                 type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
                               container:
                                 description: Name of the container, which must exist.
                                 maxLength: 63
@@ -6562,9 +6966,19 @@ spec:
                                 type: string
                               prefix:
                                 default: ''
-                                description: Prefix for blob names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
                                 type: string
                               serviceAccountName:
                                 description: ServiceAccount that provides the cloud identity for accessing the store.
@@ -6572,10 +6986,29 @@ spec:
                                 maxLength: 253
                                 minLength: 1
                                 type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
                             required:
                             - account
                             - container
                             type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                           gcs:
                             description: Google Cloud Storage.
                             properties:
@@ -6585,6 +7018,18 @@ spec:
                                 minLength: 1
                                 pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
                               credentialsRef:
                                 description: 'Secret with a Google service account key in credentials.json.
 
@@ -6605,11 +7050,31 @@ spec:
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
                               serviceAccountName:
                                 description: ServiceAccount that provides the cloud identity for accessing the store.
                                   It needs no RBAC permissions.
                                 maxLength: 253
                                 minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
                                 type: string
                             required:
                             - bucket
@@ -6624,8 +7089,8 @@ spec:
                                 pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 type: string
                               caRef:
-                                description: Secret with the server's CA certificate in ca.crt. Not needed for a
-                                  publicly trusted CA.
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
                                 properties:
                                   name:
                                     description: Name of the object.
@@ -6635,6 +7100,17 @@ spec:
                                 required:
                                 - name
                                 type: object
+                              checksum:
+                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                                  services reject it.
+
+
+                                  If omitted, an upload has the header, and is repeated without it if the store
+                                  rejects the request.'
+                                enum:
+                                - SHA256
+                                - None
+                                type: string
                               credentialsRef:
                                 description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
                                   for temporary credentials, AWS_SESSION_TOKEN.
@@ -6656,6 +7132,13 @@ spec:
                                 maxLength: 512
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
+                              kmsKeyID:
+                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                  the store chooses the key.
+                                maxLength: 512
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9:/_.-]+$
+                                type: string
                               pathStyle:
                                 default: true
                                 description: Whether to put the bucket name in the request path, which all servers
@@ -6667,6 +7150,16 @@ spec:
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
                               region:
                                 default: us-east-1
                                 description: The bucket's region.
@@ -6674,11 +7167,29 @@ spec:
                                 minLength: 1
                                 pattern: ^[A-Za-z0-9-]+$
                                 type: string
+                              serverSideEncryption:
+                                description: Encryption that uploads request from the store. If omitted, the default
+                                  of the bucket applies.
+                                enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                                type: string
                               serviceAccountName:
                                 description: ServiceAccount that provides the cloud identity for accessing the store.
                                   It needs no RBAC permissions.
                                 maxLength: 253
                                 minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
                                 type: string
                             required:
                             - bucket
@@ -6687,10 +7198,19 @@ spec:
                             - fieldPath: .pathStyle
                               message: must be true if endpoint is an IP address
                               rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
                             - fieldPath: .caRef
                               message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
                                 endpoint, or omit caRef
                               rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
                           volume:
                             description: A PersistentVolumeClaim in the same namespace.
                             properties:
@@ -6718,8 +7238,11 @@ spec:
                     - store
                     type: object
                     x-kubernetes-validations:
-                    - message: must specify exactly one of name or snapshot
-                      rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
+                    - message: must specify exactly one of name, snapshot or latest
+                      rule: '[has(self.name), has(self.snapshot), has(self.latest)].exists_one(isSet, isSet)'
+                    - fieldPath: .latest
+                      message: must be true or omitted
+                      rule: '!has(self.latest) || self.latest'
                   scheduleRef:
                     description: 'An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
                       when the restore starts.
@@ -6982,8 +7505,7 @@ spec:
                     description: Location of the backup.
                     properties:
                       name:
-                        description: 'Name of the EtcdBackup that created the backup. Exactly one of name and snapshot
-                          must be set.
+                        description: 'Name of the EtcdBackup that created the backup.
 
 
                           The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
@@ -7033,6 +7555,18 @@ spec:
                                 minLength: 3
                                 pattern: ^[a-z0-9]+$
                                 type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
                               container:
                                 description: Name of the container, which must exist.
                                 maxLength: 63
@@ -7060,9 +7594,19 @@ spec:
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
                               prefix:
-                                description: Prefix for blob names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
                                 type: string
                               serviceAccountName:
                                 description: ServiceAccount that provides the cloud identity for accessing the store.
@@ -7070,10 +7614,29 @@ spec:
                                 maxLength: 253
                                 minLength: 1
                                 type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
                             required:
                             - account
                             - container
                             type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                           gcs:
                             description: Google Cloud Storage.
                             properties:
@@ -7083,6 +7646,18 @@ spec:
                                 minLength: 1
                                 pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
                               credentialsRef:
                                 description: 'Secret with a Google service account key in credentials.json.
 
@@ -7102,11 +7677,31 @@ spec:
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
                               serviceAccountName:
                                 description: ServiceAccount that provides the cloud identity for accessing the store.
                                   It needs no RBAC permissions.
                                 maxLength: 253
                                 minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
                                 type: string
                             required:
                             - bucket
@@ -7121,8 +7716,8 @@ spec:
                                 pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
                                 type: string
                               caRef:
-                                description: Secret with the server's CA certificate in ca.crt. Not needed for a
-                                  publicly trusted CA.
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
                                 properties:
                                   name:
                                     description: Name of the object.
@@ -7132,6 +7727,17 @@ spec:
                                 required:
                                 - name
                                 type: object
+                              checksum:
+                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                                  services reject it.
+
+
+                                  If omitted, an upload has the header, and is repeated without it if the store
+                                  rejects the request.'
+                                enum:
+                                - SHA256
+                                - None
+                                type: string
                               credentialsRef:
                                 description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
                                   for temporary credentials, AWS_SESSION_TOKEN.
@@ -7153,6 +7759,13 @@ spec:
                                 maxLength: 512
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
+                              kmsKeyID:
+                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                  the store chooses the key.
+                                maxLength: 512
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9:/_.-]+$
+                                type: string
                               pathStyle:
                                 description: Whether to put the bucket name in the request path, which all servers
                                   support, instead of the host name.
@@ -7162,17 +7775,45 @@ spec:
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
                               region:
                                 description: The bucket's region.
                                 maxLength: 63
                                 minLength: 1
                                 pattern: ^[A-Za-z0-9-]+$
                                 type: string
+                              serverSideEncryption:
+                                description: Encryption that uploads request from the store. If omitted, the default
+                                  of the bucket applies.
+                                enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                                type: string
                               serviceAccountName:
                                 description: ServiceAccount that provides the cloud identity for accessing the store.
                                   It needs no RBAC permissions.
                                 maxLength: 253
                                 minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
                                 type: string
                             required:
                             - bucket
@@ -7181,10 +7822,19 @@ spec:
                             - fieldPath: .pathStyle
                               message: must be true if endpoint is an IP address
                               rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
                             - fieldPath: .caRef
                               message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
                                 endpoint, or omit caRef
                               rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
                           volume:
                             description: A PersistentVolumeClaim in the same namespace.
                             properties:
@@ -7455,6 +8105,7 @@ rules:
 - apiGroups:
   - ''
   resources:
+  - limitranges
   - resourcequotas
   verbs:
   - list

@@ -41,6 +41,8 @@ PAUSE: Final = "3.10.2"
 
 #: A client of etcd's JSON gateway, for tests.
 PATRONI: Final = "4.1.5"
+#: An S3 server with versioning and Object Lock, for backup tests.
+SEAWEEDFS: Final = "4.18"
 #: The emulator of Azure Storage for backup tests, and the Node.js that runs it.
 AZURITE: Final = "3.37.0"
 NODEJS: Final = "24.16.0"

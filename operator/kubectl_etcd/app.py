@@ -39,6 +39,7 @@ DryRun = Annotated[bool, Option("--dry-run", help="Validate and print the manife
 Yes = Annotated[bool, Option("--yes", "-y", help="Do not ask for confirmation.")]
 Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration.")]
 WaitByDefault = Annotated[bool, Option(help="Show the progress until the operation ends.")]
+StoreFile = Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")]
 Force = Annotated[bool, Option("--force", help="Overwrite existing files.")]
 
 DEFAULT_TIMEOUT = "30m"
@@ -134,7 +135,7 @@ def backup(
         str | None, Option(help="Use the store and encryption keys of this EtcdBackupSchedule.")
     ] = None,
     claim: Annotated[str | None, Option(help="Store the backup on this PersistentVolumeClaim.")] = None,
-    store: Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")] = None,
+    store: StoreFile = None,
     verify: Annotated[Literal["None", "Checksum", "Restore"], Option(help="How to verify the backup.")] = "Checksum",
     recipient: Annotated[
         list[str] | None, Option(metavar="KEY", help="Encrypt for this age public key. Can be repeated.")
@@ -173,16 +174,33 @@ def backup(
 
 @command
 def backups(
-    ctx: Context, name: OptionalName = None, all_namespaces: AllNamespaces = False, output: Format = None
+    ctx: Context,
+    name: OptionalName = None,
+    store: StoreFile = None,
+    verify: Annotated[bool, Option("--verify", help="With --store, download each backup and verify it.")] = False,
+    image: Annotated[str | None, Option(help="With --store, the operator's image. Default: detected.")] = None,
+    all_namespaces: AllNamespaces = False,
+    output: Format = None,
 ) -> None:
     """List backups, with the newest last.
 
     The backups of a deleted cluster are also listed.
+
+    With --store, a temporary pod lists all backups in that store, and no EtcdBackup or EtcdCluster needs to exist. The
+    pod has the helper settings of cluster NAME, if you name one.
     """
     from kubectl_etcd.commands.backups import list_backups
+    from kubectl_etcd.commands.store import list_stored_backups
 
     _check_scope(name, all_namespaces)
-    list_backups(ctx.obj, name, all_namespaces=all_namespaces, output=output)
+    if store and all_namespaces:
+        raise BadParameter("Specify either --store or --all-namespaces.")
+    if store:
+        list_stored_backups(ctx.obj, name, store, verify=verify, image=image, output=output)
+    elif verify or image:
+        raise BadParameter("--verify and --image require --store.")
+    else:
+        list_backups(ctx.obj, name, all_namespaces=all_namespaces, output=output)
 
 
 @command
@@ -198,6 +216,7 @@ def restore(
             "Fail if it may lack the data of earlier backups.",
         ),
     ] = False,
+    store: StoreFile = None,
     file: Annotated[
         Path | None,
         Option("--from-file", metavar="FILE", help="Upload and restore this snapshot: raw, gzip, zstd or zip."),
@@ -226,16 +245,21 @@ def restore(
 
     Writes made after the backup are lost. The command shows the loss and asks for confirmation.
 
+    With --store, --from and --latest select a backup in that store, which needs no EtcdBackup.
+
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
 
     The restore expires unless the members switch to the backup within 30 minutes, or within a longer --timeout.
     """
     from kubectl_etcd.commands.backups import restore_backup, roll_back
+    from kubectl_etcd.commands.store import restore_stored_backup
     from kubectl_etcd.commands.upload import restore_file
 
     if sum(map(bool, (backup, latest, file, rollback))) != 1:
         raise BadParameter("Specify exactly one of --from, --latest, --from-file and --rollback.")
+    if store and (file or rollback):
+        raise BadParameter("--store requires --from or --latest.")
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
     if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
@@ -243,6 +267,17 @@ def restore(
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(ctx.obj, name, options, restore_name=restore_name)
+    elif store:
+        restore_stored_backup(
+            ctx.obj,
+            name,
+            options,
+            file=store,
+            source=backup,
+            restore_name=restore_name,
+            safety_snapshot=safety_snapshot,
+            identity_secret=identity_secret,
+        )
     elif file:
         restore_file(
             ctx.obj,

@@ -1,6 +1,7 @@
 """Reads and writes local files that can contain keys or etcd data."""
 
 import hashlib
+import json
 import os
 import re
 import tempfile
@@ -9,6 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO, Literal
 
+import yaml
+from pydantic import ValidationError
+
+from etcd_operator.api.store import Store
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.formats import unpack_database
@@ -80,3 +85,19 @@ def check_snapshot(path: Path, *, sha256: str | None, allow_missing_checksum: bo
             remedy = " To accept the copy, pass --allow-missing-checksum." if is_copy else ""
             raise CommandError(f"Cannot restore {path}. {error}{remedy}") from None
     return size, digest
+
+
+def read_store(file: Path) -> Store:
+    """Read a YAML file with the value of spec.store. Raises `CommandError`."""
+    try:
+        # YAML reads a value such as 2026-01-01 as a date. The round trip through JSON turns it back into a string.
+        fields = json.loads(json.dumps(yaml.safe_load(file.read_bytes()), default=str))
+    except yaml.YAMLError as error:
+        raise CommandError(f"{file} is not valid YAML: {error}") from None
+    if not isinstance(fields, dict) or len(fields) != 1 or not fields.keys() <= Store.model_fields.keys():
+        raise CommandError(f"{file} must contain one of the keys s3, gcs, azure and volume.")
+    try:
+        return Store.model_validate(fields, extra="forbid")
+    except ValidationError as error:
+        problems = (f"{'.'.join(map(str, item['loc']))}: {item['msg']}" for item in error.errors())
+        raise CommandError(f"{file} is not a valid store: {'; '.join(problems)}") from None

@@ -97,6 +97,11 @@ def patroni(progress: Progress) -> Path:
     return entry("patroni", digest(requirement, sys.version), install)
 
 
+def seaweedfs(progress: Progress) -> Path:
+    """Return the binary of SeaweedFS."""
+    return conda.ensure_prefix({"seaweedfs": versions.SEAWEEDFS}, progress) / "bin" / "weed"
+
+
 def azurite(progress: Progress) -> list[Path]:
     """Return the command that starts Azurite's Blob service."""
     prefix = conda.ensure_prefix({"nodejs": versions.NODEJS}, progress)

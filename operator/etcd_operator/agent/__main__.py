@@ -36,6 +36,12 @@ def _build_parser() -> argparse.ArgumentParser:
     add("remove", "backup.remove:main", "Delete a backup from its store.")
     add("relay", "restore.relay:main", "Serve a backup from a volume to the pods that restore it.")
 
+    add("find-latest", "backup.catalog:latest_main", "Find the latest backup in a store.")
+    listing = add("list", "backup.catalog:list_main", "Print the backups in a store.")
+    listing.add_argument("--verify", action="store_true", help="Download each backup, and verify its checksums.")
+    check = add("check-store", "backup.check:main", "Write, read and delete a small file in a store.")
+    check.add_argument("--needs-deletion", action="store_true", help="Fail if the store refuses the deletion.")
+
     receive = add("receive", "restore.receive:main", "Store a file that is sent to standard input.")
     receive.add_argument("path", type=Path, help="Destination of the file.")
     receive.add_argument("--size", type=int, required=True, help="Size of the file in bytes.")

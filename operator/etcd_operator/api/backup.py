@@ -116,6 +116,8 @@ class EtcdBackupStatus(ResourceStatus):
     """Duration of the backup, from the first byte to the end of verification."""
     url: LongText | None = None
     """URL of the stored backup, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
+    locked_until: Time | None = None
+    """Time until which S3 Object Lock prevents the deletion of the stored backup, as reported when it was saved."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
     etcd_version: ShortText | None = None

@@ -21,7 +21,7 @@ from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
 from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
-from etcd_operator.api.store import BackupLocation
+from etcd_operator.api.store import BackupLocation, RestoreLocation
 from etcd_operator.api.units import Duration, Quantity
 
 #: Same constraints as the name of an EtcdCluster, from which Service names are derived.
@@ -81,7 +81,7 @@ class RestoreFrom(ApiModel):
 
     The restore fails if that backup may lack the data of earlier ones, which the schedule lists in status.heldBackups.
     """
-    location: BackupLocation | None = None
+    location: RestoreLocation | None = None
     """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
 
 

@@ -21,7 +21,7 @@ from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
-from etcd_operator.api.pods import PodTemplate, UserPodTemplate
+from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
@@ -71,7 +71,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     time_zone: TimeZone = "UTC"
     """IANA name of the time zone for the schedule, such as Europe/Berlin."""
     store: Store
-    """Storage for the backups."""
+    """Storage for the backups. A new or changed store is tested at once."""
     encryption: Encryption | None = None
     """Encrypts new backups. Existing backups keep their recipients. If omitted, backups are not encrypted."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
@@ -106,6 +106,11 @@ class EtcdBackupScheduleSpec(ApiModel):
 
     They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.
     """
+
+    @property
+    def helpers(self) -> HelperSpec:
+        """The schedule's own settings for its pods."""
+        return HelperSpec(resources=self.resources, pod_template=self.pod_template)
 
 
 class BackupSummary(ApiModel):
@@ -143,11 +148,13 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """Earlier backups whose data lastBackup may lack, for example because most keys were deleted. The best one or two
     are listed for each etcd cluster ID. While this is set, no backup expires, and restores by scheduleRef fail.
     """
+    checked_store: ShortText | None = None
+    """Digest of the store settings that have passed a test of writing, reading and deleting."""
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
     conditions: Conditions = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
-    problem needs attention. Ready: the phase is Active or Suspended, even if no backup exists yet.
+    problem needs attention. Ready: the phase is Suspended, or it is Active and the store has passed its test.
     """
 
 

@@ -4,7 +4,7 @@ Secrets and claims are looked up in the namespace of the resource that specifies
 is specific to one Kubernetes cluster.
 """
 
-from typing import Annotated, ClassVar, Self
+from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, model_validator
 
@@ -25,13 +25,51 @@ _PORT_PATTERN = "(:[0-9]{1,5})?"
 _Endpoint = Annotated[
     str, Field(max_length=512, pattern=f"^https?://{HOST_PATTERN}{_PORT_PATTERN}(/[A-Za-z0-9._~-]+)*/?$")
 ]
+_ProxyURL = Annotated[str, Field(max_length=300, pattern=f"^https?://{HOST_PATTERN}{_PORT_PATTERN}/?$")]
+_KMSKey = Annotated[str, Field(min_length=1, max_length=512, pattern="^[A-Za-z0-9:/_.-]+$")]
 _ServiceAccount = Annotated[str, Field(min_length=1, max_length=253)]
 
 #: Name of a stored backup, which is the name of its EtcdBackup.
 BackupName = Annotated[str, Field(min_length=1, max_length=253, pattern="^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$")]
 
 
-class S3Store(ApiModel):
+_CA_NEEDS_TLS = Rule(
+    "!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith('https://')",
+    "has no effect on an http:// endpoint, which is not encrypted. Use an https:// endpoint, or omit caRef",
+    field_path=".caRef",
+)
+
+
+class ObjectStore(ApiModel):
+    """The fields of all object stores."""
+
+    prefix: _Prefix = ""
+    """Prefix for object names, such as tenant-a/."""
+    ca_ref: LocalObjectReference | None = None
+    """Secret with the CA certificate of the server or the proxy in ca.crt. Not needed for a publicly trusted CA."""
+    proxy_url: Annotated[_ProxyURL | None, Field(alias="proxyURL")] = None
+    """URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+    """
+    storage_class: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9_-]+$")] | None = None
+    """Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+    Defaults to that of the store. The class must allow reads at any time.
+    """
+    service_account_name: _ServiceAccount | None = None
+    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
+
+
+def _online_class_rule(*archive_classes: str) -> Rule:
+    return Rule(
+        f"!has(self.storageClass) || !(self.storageClass.upperAscii() in {list(archive_classes)})",
+        "must not be an archive class, whose objects can be neither verified nor restored without a retrieval request",
+        field_path=".storageClass",
+    )
+
+
+class S3Store(ObjectStore):
     """A bucket in Amazon S3 or an S3-compatible service."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
@@ -41,16 +79,16 @@ class S3Store(ApiModel):
             field_path=".pathStyle",
         ),
         Rule(
-            "!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith('https://')",
-            "has no effect on an http:// endpoint, which is not encrypted. Use an https:// endpoint, or omit caRef",
-            field_path=".caRef",
+            "!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption != 'AES256'",
+            "requires serverSideEncryption aws:kms or aws:kms:dsse",
+            field_path=".kmsKeyID",
         ),
+        _CA_NEEDS_TLS,
+        _online_class_rule("GLACIER", "DEEP_ARCHIVE"),
     )
 
     bucket: _Bucket
     """Name of the bucket, which must exist."""
-    prefix: _Prefix = ""
-    """Prefix for object names, such as tenant-a/."""
     region: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9-]+$")] = "us-east-1"
     """The bucket's region."""
     endpoint: _Endpoint | None = None
@@ -62,37 +100,38 @@ class S3Store(ApiModel):
 
     If omitted, pods use the cloud identity of serviceAccountName or of their node.
     """
-    ca_ref: LocalObjectReference | None = None
-    """Secret with the server's CA certificate in ca.crt. Not needed for a publicly trusted CA."""
-    service_account_name: _ServiceAccount | None = None
-    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
+    checksum: Literal["SHA256", "None"] | None = None
+    """Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+    If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+    """
+    server_side_encryption: Literal["AES256", "aws:kms", "aws:kms:dsse"] | None = None
+    """Encryption that uploads request from the store. If omitted, the default of the bucket applies."""
+    kms_key_id: Annotated[_KMSKey | None, Field(alias="kmsKeyID")] = None
+    """ID, alias or ARN of the KMS key for serverSideEncryption. If omitted, the store chooses the key."""
 
 
-class GCSStore(ApiModel):
+class GCSStore(ObjectStore):
     """A bucket in Google Cloud Storage."""
 
     bucket: _Bucket
     """Name of the bucket, which must exist."""
-    prefix: _Prefix = ""
-    """Prefix for object names, such as tenant-a/."""
     credentials_ref: LocalObjectReference | None = None
     """Secret with a Google service account key in credentials.json.
 
     If omitted, pods use the cloud identity of serviceAccountName or of their node.
     """
-    service_account_name: _ServiceAccount | None = None
-    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
 
 
-class AzureStore(ApiModel):
+class AzureStore(ObjectStore):
     """A container in Azure Blob Storage."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (_CA_NEEDS_TLS, _online_class_rule("ARCHIVE"))
 
     account: Annotated[str, Field(min_length=3, max_length=24, pattern="^[a-z0-9]+$")]
     """Name of the storage account."""
     container: Annotated[str, Field(min_length=3, max_length=63, pattern="^[a-z0-9][a-z0-9-]*$")]
     """Name of the container, which must exist."""
-    prefix: _Prefix = ""
-    """Prefix for blob names, such as tenant-a/."""
     endpoint: _Endpoint | None = None
     """URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net."""
     credentials_ref: LocalObjectReference | None = None
@@ -100,8 +139,6 @@ class AzureStore(ApiModel):
 
     If omitted, pods use the cloud identity of serviceAccountName or of their node.
     """
-    service_account_name: _ServiceAccount | None = None
-    """ServiceAccount that provides the cloud identity for accessing the store. It needs no RBAC permissions."""
 
 
 class VolumeStore(ApiModel):
@@ -126,6 +163,11 @@ class Store(ApiModel):
     """Azure Blob Storage."""
     volume: VolumeStore | None = None
     """A PersistentVolumeClaim in the same namespace."""
+
+    @property
+    def object_store(self) -> S3Store | GCSStore | AzureStore | None:
+        """The field that is set, or None for a volume."""
+        return self.s3 or self.gcs or self.azure
 
 
 class SnapshotFile(ApiModel):
@@ -153,7 +195,7 @@ class BackupLocation(ApiModel):
     store: Store
     """Storage that contains the backup."""
     name: BackupName | None = None
-    """Name of the EtcdBackup that created the backup. Exactly one of name and snapshot must be set.
+    """Name of the EtcdBackup that created the backup.
 
     The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json
     does not exist, a file with this name is imported as a snapshot.
@@ -171,4 +213,30 @@ class BackupLocation(ApiModel):
     @property
     def stored_name(self) -> str:
         """The name of the backup, or the path of the snapshot file."""
-        return self.snapshot.path if self.snapshot else str(self.name)
+        return self.snapshot.path if self.snapshot else self.name or ""
+
+
+class RestoreLocation(BackupLocation):
+    """Location of a stored backup, or a store from which to restore the latest backup."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        exactly_one_of("name", "snapshot", "latest"),
+        Rule("!has(self.latest) || self.latest", "must be true or omitted", field_path=".latest"),
+    )
+
+    latest: bool | None = None
+    """Set to true, instead of name, to select the latest backup in the store when the restore starts.
+
+    The restore fails if the store has backups of several clusters, or if the latest one may lack the data of earlier
+    ones. Safety snapshots are not selected.
+    """
+
+    @model_validator(mode="after")
+    def _check_name_or_snapshot(self) -> Self:
+        if [self.name is not None, self.snapshot is not None, bool(self.latest)].count(True) != 1:
+            raise ValueError("must specify exactly one of name, snapshot or latest")
+        return self
+
+    def of_one_backup(self) -> BackupLocation:
+        """Return the location without the field latest, which must not be set."""
+        return BackupLocation(store=self.store, name=self.name, snapshot=self.snapshot)

@@ -1,11 +1,8 @@
 """`kubectl etcd backup`, `backups` and `restore`."""
 
-import json
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-
-import yaml
 
 from etcd_operator.api.backup import EtcdBackup, Verification
 from etcd_operator.api.base import API_VERSION
@@ -19,6 +16,7 @@ from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import read_store
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
 from kubectl_etcd.model.backups import (
@@ -70,7 +68,7 @@ def create_backup(
         changes.check_active(kubectl, cluster)
     inherited = None
     if file:
-        store = _read_store(file)
+        store = as_json(read_store(file))
     elif claim:
         store = {"volume": {"claimName": claim}}
     else:
@@ -90,18 +88,6 @@ def _find_template(kubectl: Kubectl, cluster: str, schedule: str | None) -> Etcd
         return objects.get(kubectl, EtcdBackupSchedule, schedule)
     schedules = objects.list_for(kubectl, EtcdBackupSchedule, cluster)
     return default_template(schedules, objects.list_for(kubectl, EtcdBackup, cluster))
-
-
-def _read_store(file: Path) -> Manifest:
-    """Read the value of spec.store. The API server validates its fields."""
-    try:
-        store = yaml.safe_load(file.read_bytes())
-    except yaml.YAMLError as error:
-        raise CommandError(f"{file} is not valid YAML: {error}") from None
-    if not isinstance(store, dict):
-        raise CommandError(f"{file} must contain one of the keys s3, gcs, azure and volume.")
-    # YAML reads a value such as 2026-01-01 as a date. The round trip through JSON turns it back into a string.
-    return dict(json.loads(json.dumps(store, default=str)))
 
 
 def restore_backup(

@@ -1,11 +1,21 @@
 """Creates objects that exist only while a command runs."""
 
-from contextlib import ExitStack
+import time
+from contextlib import ExitStack, suppress
 
+from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
+from etcd_operator.core.helper.protocol import Failed, parse_result
+from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
+from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
+
+#: Includes the time to provision a volume and to pull the image.
+POD_START_TIMEOUT_SECONDS = 300
 
 
 def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -> None:
@@ -14,6 +24,9 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
     The name must be random. After a timeout or a signal, it is unknown whether the request succeeded, so any object
     with that name is deleted.
     """
+    if has_default_resources(manifest):
+        with suppress(KubectlError):  # The user may lack the permission, and most namespaces have no LimitRange.
+            manifest = fit_resources(manifest, kubectl.items("limitranges"))
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     deletion = cleanup.enter_context(ExitStack())
     deletion.callback(delete_temporary, kubectl, kind, name)
@@ -23,6 +36,35 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
         if error.reason in ("Forbidden", "AlreadyExists"):
             deletion.pop_all()
         raise CommandError(f"The temporary {kind} {name} was not created: {error}") from None
+
+
+def wait_until_started(kubectl: Kubectl, name: str, container: str, outcome: str) -> None:
+    """Wait until a pod's container runs or has exited. Raises `CommandError`, whose message starts with `outcome`."""
+    deadline = time.monotonic() + POD_START_TIMEOUT_SECONDS
+    reported = ""
+    while True:
+        pod = Pod(kubectl.manifest("get", "pod", name))
+        status = helper_status(pod)
+        # The agent reports its own failures, which are not failures to start.
+        has_reported = (state := pod.container(container).terminated) and parse_result(state.message)
+        if pod.container(container).running or has_reported:
+            return
+        message = getattr(status, "message", "")
+        if isinstance(status, Failed) or time.monotonic() > deadline:
+            summary = f"{outcome}, because Pod {name} did not start."
+            raise CommandError(sentences(summary, message, *_warnings(kubectl, name)))
+        if message and message != reported:
+            terminal.note(f"Waiting for the pod. {message}")
+            reported = message
+        time.sleep(changes.POLL_SECONDS)
+
+
+def _warnings(kubectl: Kubectl, name: str) -> list[str]:
+    """Return the warning events of the objects with this name. Volume problems appear only in events."""
+    with suppress(KubectlError):
+        events = kubectl.items("events", f"--field-selector=involvedObject.name={name},type=Warning")
+        return [event.get("message", "") for event in events]
+    return []
 
 
 def delete_temporary(kubectl: Kubectl, kind: str, name: str) -> None:

@@ -6,9 +6,8 @@ fails before that, the claim is deleted.
 """
 
 import secrets
-import time
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -17,15 +16,12 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.helper.protocol import Failed, parse_result
-from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.views import Pod
-from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
-from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
+from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import check_no_unfinished_restore, get_restorable_cluster, request_manifest
-from kubectl_etcd.commands.temporary import create_temporary, delete_temporary
+from kubectl_etcd.commands.temporary import create_temporary, delete_temporary, wait_until_started
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import check_snapshot
 from kubectl_etcd.model import consequences, progress
@@ -41,8 +37,6 @@ from kubectl_etcd.model.uploads import (
     upload_pod,
 )
 
-#: Includes the time to provision the volume and to pull the image.
-POD_START_TIMEOUT_SECONDS = 300
 _BLOCK_BYTES = 256 << 10
 
 
@@ -88,38 +82,12 @@ def restore_file(
         create_temporary(claim_cleanup, kubectl, upload_claim(cluster, upload, safety_snapshot=safety_snapshot))
         with ExitStack() as pod_cleanup:
             create_temporary(pod_cleanup, kubectl, upload_pod(cluster, upload, cluster.status.agent))
-            _wait_until_running(kubectl, upload.name)
+            wait_until_started(kubectl, upload.name, UPLOAD_CONTAINER, "No restore was started")
             _send(kubectl, path, upload)
         _check_unchanged(kubectl, cluster)
         # Keep the claim from here on. Even a create request that times out may have created the EtcdRestore.
         claim_cleanup.pop_all()
     _restore(kubectl, manifest, upload, options, namespace=cluster.metadata.namespace)
-
-
-def _wait_until_running(kubectl: Kubectl, name: str) -> None:
-    deadline = time.monotonic() + POD_START_TIMEOUT_SECONDS
-    reported = ""
-    while True:
-        pod = Pod(kubectl.manifest("get", "pod", name))
-        if pod.container(UPLOAD_CONTAINER).running:
-            return
-        status = helper_status(pod)
-        message = getattr(status, "message", "")
-        if isinstance(status, Failed) or time.monotonic() > deadline:
-            summary = f"No restore was started, because Pod {name} did not start."
-            raise CommandError(sentences(summary, message, *_warnings(kubectl, name)))
-        if message and message != reported:
-            terminal.note(f"Waiting for the pod. {message}")
-            reported = message
-        time.sleep(changes.POLL_SECONDS)
-
-
-def _warnings(kubectl: Kubectl, name: str) -> list[str]:
-    """Return the warning events of the pod and the claim. Volume problems appear only in events."""
-    with suppress(KubectlError):
-        events = kubectl.items("events", f"--field-selector=involvedObject.name={name},type=Warning")
-        return [event.get("message", "") for event in events]
-    return []
 
 
 def _send(kubectl: Kubectl, path: Path, upload: Upload) -> None:

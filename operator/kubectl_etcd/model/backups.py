@@ -16,7 +16,8 @@ from etcd_operator.api.restore import (
 )
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
-from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, describe_backups
+from etcd_operator.core.backup.restorable import contents_of
+from etcd_operator.core.backup.succession import HOLD_EXPLANATION, compare_backups, describe_backups, restorable_series
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.errors import CommandError
@@ -40,7 +41,7 @@ def choose_latest(cluster: EtcdCluster, backups: Iterable[EtcdBackup]) -> EtcdBa
         raise CommandError(
             f"EtcdCluster {name} has no backup for --latest. Use kubectl etcd backups to list all backups."
         )
-    contents = [Contents.of(backup) for backup in series]
+    contents = [contents_of(backup) for backup in series]
     if held := compare_backups(contents).held:
         raise CommandError(
             f"The latest backup of EtcdCluster {name} may lack the data of earlier ones. {HOLD_EXPLANATION} "
@@ -50,23 +51,18 @@ def choose_latest(cluster: EtcdCluster, backups: Iterable[EtcdBackup]) -> EtcdBa
 
 
 def _backup_series(backups: Iterable[EtcdBackup]) -> list[EtcdBackup]:
-    """Return the completed backups, oldest first, up to the newest one that is not marked Corrupt.
+    """Return the `restorable_series` of the completed backups.
 
-    Safety snapshots are excluded. A restore takes such a backup of the old data, which the user chose to replace. So is
-    a backup without a quorum if an earlier one has a higher revision, because its member was behind.
+    Safety snapshots are excluded. A restore takes such a backup of the old data, which the user chose to replace.
     """
-    series, max_revisions = list[EtcdBackup](), dict[str | None, int]()
-    for backup in sorted(backups, key=taken_at):
-        metadata, status = backup.metadata, backup.status
-        if status.phase != "Completed" or metadata.deletion_timestamp or SAFETY_SNAPSHOT_LABEL in metadata.labels:
-            continue
-        revision, max_revision = status.revision or 0, max_revisions.get(status.cluster_id, 0)
-        if status.warning != "WithoutQuorum" or revision >= max_revision:
-            series.append(backup)
-        max_revisions[status.cluster_id] = max(revision, max_revision)
-    while series and series[-1].status.warning == "Corrupt":
-        series.pop()
-    return series
+    completed = {
+        backup.metadata.name: backup
+        for backup in sorted(backups, key=taken_at)
+        if backup.status.phase == "Completed"
+        and not backup.metadata.deletion_timestamp
+        and SAFETY_SNAPSHOT_LABEL not in backup.metadata.labels
+    }
+    return [completed[contents.name] for contents in restorable_series(map(contents_of, completed.values()))]
 
 
 def default_template(

@@ -12,7 +12,9 @@ from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.kube.names import OLD_DATA
+from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Claim
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.backups import taken_at
@@ -43,6 +45,24 @@ def of_restore(cluster: EtcdCluster, backup: EtcdBackup, now: datetime, *, safet
         lines.append("Warning: The backup is from an EtcdCluster with this name, but unrelated to the current data.")
     if status.warning:
         lines.append(_BACKUP_WARNINGS[status.warning])
+    return lines
+
+
+def of_stored_restore(
+    cluster: EtcdCluster, backup: BackupManifest, now: datetime, *, safety_snapshot: bool
+) -> list[str]:
+    lines = [
+        f"All data is replaced with backup {backup.name} (revision: {backup.revision}, keys: {backup.keys}).",
+        f"All writes after {moment(parse_timestamp(backup.started_at), now)} are lost.",
+        _OUTAGE,
+        _safety_snapshot(safety_snapshot),
+    ]
+    if backup.cluster_id not in cluster_lineage(cluster.status):
+        lines.append(
+            f"Warning: The backup is from {backup.namespace}/{backup.cluster}, and unrelated to the current data."
+        )
+    if backup.corrupt or not backup.confirmed:
+        lines.append(_BACKUP_WARNINGS["Corrupt" if backup.corrupt else "WithoutQuorum"])
     return lines
 
 

@@ -72,7 +72,7 @@ def test_invalid_credentials_are_reported_and_backup_is_retried(shared: Etcd, s3
         "-n", shared.namespace, "patch", "secret", "s3", "-p", '{"stringData":{"AWS_SECRET_ACCESS_KEY":"old"}}'
     )
     apply_backup(shared, "renewed", s3_store(s3))
-    wait_message(shared, "renewed", "The secret key is wrong")
+    wait_message(shared, "renewed", "Correct AWS_SECRET_ACCESS_KEY")
     apply_s3_secrets(shared, s3)
     assert wait_backup_state(shared, "renewed", "Completed", timeout=120)["verified"] == "Checksum"
 

@@ -93,7 +93,7 @@ def test_restore_waits_for_unreachable_store_while_etcd_serves(shared: Etcd, s3:
     s3.stop()
     try:
         restore(shared, name, **WITHOUT_SAFETY_SNAPSHOT, **{"from": location_of(shared, s3, name)})
-        wait_restore_condition(shared, name, "The store refused the connection")
+        wait_restore_condition(shared, name, "Connection refused")
         shared.put("greeting", "newer")
     finally:
         s3.start()

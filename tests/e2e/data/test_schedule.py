@@ -44,3 +44,31 @@ def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) ->
     left = stored_files(s3)
     assert f"{status['lastBackup']['name']}.json" in left
     assert not [name for name in left if name.startswith(OLD)]
+
+
+def test_new_schedule_tests_its_store_at_once(etcd: Etcd, s3: S3Server) -> None:
+    """The access key has the line break that `echo KEY | base64` adds."""
+    etcd.create(members=1)
+    apply_s3_secrets(etcd, s3)
+    metadata = {"name": "s3", "namespace": etcd.namespace}
+    keys = {name: f"{value}\n" for name, value in s3.keys.items()}
+    etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": keys})
+    etcd.cluster.apply(schedule(etcd, s3_store(s3, bucket="typo"), schedule="@yearly"))
+    target = ("etcdbackupschedules", etcd.namespace, etcd.name)
+    etcd.cluster.wait_for_one(
+        lambda raw: "NoSuchBucket" in raw.get("status", {}).get("message", ""),
+        *target,
+        what="the store's error",
+        timeout=60,
+    )
+    etcd.cluster.apply(schedule(etcd, s3_store(s3), schedule="@yearly", retention={"keepLast": 1}))
+    etcd.cluster.kubectl("-n", etcd.namespace, "wait", "etcdsched", etcd.name, "--for=condition=Ready", "--timeout=60s")
+    etcd.cluster.wait_for(
+        lambda pods: not any(name.endswith("-store") for name in pods),
+        "pods",
+        etcd.namespace,
+        what="no test pod",
+        timeout=30,
+    )
+    assert not [name for name in stored_files(s3) if "store-check" in name]
+    assert etcd.cluster.list("etcdbackups", etcd.namespace) == []

@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.agent.backup.compare import compare
-from etcd_operator.agent.store.backends import UPLOAD_PART_BYTES, BackupStore, open_store
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.bucket import UPLOAD_PART_BYTES
 from etcd_operator.agent.store.errors import ObjectNotFoundError
+from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.core.helper.protocol import EXIT_RETRYABLE, TASK_VARIABLE, UID_VARIABLE, data_name
 from integration.agent.test_backup_programs import MIB, environment, run, save_task
 from integration.agent.test_backup_verification import run_restored_etcd
@@ -71,36 +73,19 @@ async def test_backup_is_saved_verified_fetched_and_deleted(
     async with run_restored_etcd(etcd.folder, etcd.version) as restored:
         assert (await compare(store, "whole", etcd.client, restored))["verified"] == "Restore"
 
-    assert (await run("remove", environ, result)).done == {"deleted": True}
+    assert (await run("remove", environ, result)).done == {"deleted": True, "freed": True}
     assert await store.get("whole.json") is None
     with pytest.raises(ObjectNotFoundError):
         await anext(store.read(data_name("whole", "uid", encrypted=bool(recipients))))
-    assert (await run("remove", environ, result)).done == {"deleted": True}
-
-
-async def test_create_does_not_overwrite_an_existing_blob(store: BackupStore) -> None:
-    assert [await store.create("taken.json", content) for content in (b"first", b"second")] == [True, False]
-    assert await store.get("taken.json") == b"first"
-
-
-async def test_interrupted_upload_leaves_no_blob(store: BackupStore) -> None:
-    async def interrupted() -> AsyncIterator[bytes]:
-        for _ in range(4):
-            yield bytes(UPLOAD_PART_BYTES)
-        raise RuntimeError("the member stopped")
-
-    with pytest.raises(RuntimeError, match="the member stopped"):
-        await store.write("torn.db.zst", interrupted())
-    with pytest.raises(ObjectNotFoundError):
-        await anext(store.read("torn.db.zst"))
+    assert (await run("remove", environ, result)).done == {"deleted": True, "freed": True}
 
 
 @pytest.mark.parametrize("program", ["save", "fetch", "remove"])
 @pytest.mark.parametrize(
     ("settings", "expected_text"),
     [
-        pytest.param({"key": WRONG_KEY}, "Azure rejected the credentials", id="wrong key"),
-        pytest.param({"container": "nowhere"}, "The Azure container does not exist", id="missing container"),
+        pytest.param({"key": WRONG_KEY}, "Check the Azure credentials", id="wrong key"),
+        pytest.param({"container": "nowhere"}, "Create the Azure container", id="missing container"),
     ],
 )
 async def test_store_errors_name_the_cause(

@@ -12,7 +12,7 @@ import pytest
 from devtools.project import ROOT
 from devtools.s3_server import S3Server
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.store.backends import Folder
+from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, TASK_VARIABLE
 from integration.agent.test_backup_programs import BUCKET, MIB, BackupHarness, environment, run, save_task
 from integration.agent.test_backup_relay import certificate, run_relay

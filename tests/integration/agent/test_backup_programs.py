@@ -262,17 +262,6 @@ async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: B
     assert (await bench.fetch("again", bench.folder / "s.db")).done == first
 
 
-async def test_create_does_not_overwrite_an_existing_object(
-    s3: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for key, value in s3.keys.items():
-        monkeypatch.setenv(key, value)
-    s3_spec = {"bucket": BUCKET, "endpoint": s3.url, "caRef": {"name": "ca"}}
-    store = open_store(environment({"s3": s3_spec}, "taken", tmp_path, s3.keys, s3.ca.cert_pem))
-    assert [await store.create("taken.json", content) for content in (b"first", b"second")] == [True, False]
-    assert await store.get("taken.json") == b"first"
-
-
 async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: BackupHarness) -> None:
     await bench.write_keys(5)
     environ = await bench.environ("rescue")
@@ -286,7 +275,7 @@ async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: BackupHarnes
 @pytest.mark.parametrize(
     ("differs", "keys", "expected_text"),
     [
-        ({"bucket": "nowhere"}, {}, "The bucket does not exist"),
+        ({"bucket": "nowhere"}, {}, "(NoSuchBucket). Create the bucket"),
         ({}, {"AWS_SECRET_ACCESS_KEY": "wrong"}, "SignatureDoesNotMatch"),
         ({}, {"AWS_ACCESS_KEY_ID": "wrong"}, "No user exists"),
     ],
@@ -302,10 +291,10 @@ async def test_store_errors_have_short_messages(
     result = await run("save", {**environ, **keys}, bench.folder / "save.json")
     assert result.code == EXIT_RETRYABLE
     assert expected_text in result.output["error"]["message"]
-    assert len(result.output["error"]["message"]) < 200
+    assert len(result.output["error"]["message"]) < 400
     for name, value in {**environ, **keys}.items():
         monkeypatch.setenv(name, value)
-    with pytest.raises(StoreError, match=expected_text):  # An import starts with this request.
+    with pytest.raises(StoreError, match=re.escape(expected_text)):  # An import starts with this request.
         await anext(open_store(environ).read("snapshot.db"))
 
 

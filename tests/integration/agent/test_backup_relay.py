@@ -15,8 +15,8 @@ from aiohttp import web
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import Relay, application
-from etcd_operator.agent.store.backends import Folder
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 from integration.etcd_processes import issue_test_certificate
 from unit.agent.backup.test_backups import SNAPSHOT, store_backup

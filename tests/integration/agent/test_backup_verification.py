@@ -15,7 +15,7 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.store.backends import Folder
+from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.etcd.model import Endpoint, hex_id

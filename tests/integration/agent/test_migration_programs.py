@@ -23,7 +23,7 @@ from etcd_operator.agent.migration.cluster import open_client
 from etcd_operator.agent.migration.copy import copy
 from etcd_operator.agent.migration.lift import lift
 from etcd_operator.agent.migration.verify import verify
-from etcd_operator.agent.store.backends import Folder
+from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.limits import MAX_DATA_BYTES

@@ -16,7 +16,7 @@ from aiohttp import web
 from devtools.s3_server import S3Server
 from etcd_operator.agent.restore.relay import Relay, application
 from etcd_operator.agent.restore.snapshot_file import import_snapshot
-from etcd_operator.agent.store.backends import Folder
+from etcd_operator.agent.store.folder import Folder
 from etcd_operator.api.store import SnapshotFile, Store
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import StagingTarget, build_staging_pod
 from etcd_operator.controllers.cluster.resources.records import PendingRestore

@@ -94,6 +94,31 @@ CRON_MESSAGE = "must be a cron expression of five fields"
             "spec.store.s3.caRef",
             "Use an https:// endpoint",
         ),
+        (
+            schedule(store={"s3": {"bucket": "etcd", "kmsKeyID": "key"}}),
+            "spec.store.s3.kmsKeyID",
+            "requires serverSideEncryption",
+        ),
+        (
+            schedule(store={"s3": {"bucket": "etcd", "storageClass": "GLACIER"}}),
+            "spec.store.s3.storageClass",
+            "archive class",
+        ),
+        (
+            schedule(store={"gcs": {"bucket": "etcd", "proxyURL": "http://user:secret@proxy"}}),
+            "spec.store.gcs.proxyURL",
+            "should match",
+        ),
+        (
+            restore(**{"from": {"location": {"store": STORE}}}),
+            "spec.from.location",
+            "exactly one of name, snapshot or latest",
+        ),
+        (
+            restore(**{"from": {"location": {"store": STORE, "latest": False}}}),
+            "spec.from.location.latest",
+            "must be true or omitted",
+        ),
         (restore("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
     ],
 )

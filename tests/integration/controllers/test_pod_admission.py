@@ -7,14 +7,21 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import KubeError
+from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, resource_of
 from etcd_operator.controllers.cluster.execute.admission import check_replacement, run_check
 from etcd_operator.controllers.cluster.operations.common.steps import CheckDeletion, CheckReplacement
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
+from etcd_operator.core.backup.store_pod import StoreTask
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.rejections import FailedWrites
+from etcd_operator.core.steps import Create
+from etcd_operator.runtime.executor import Executor
 from support.builders import make_applied
+from support.fakes.context import make_context
 
 ADMISSION_API = "admissionregistration.k8s.io/v1"
 POD_CREATION = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
@@ -176,3 +183,25 @@ async def test_full_quota_does_not_hide_an_unreachable_webhook(tenant: Tenant, o
         ADMISSION_API, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations", webhooks=[webhook]
     )
     await tenant.expect_rejection(old, tenant.pod(), "failed calling webhook")
+
+
+@pytest.mark.parametrize(
+    "limits",
+    [
+        {"type": "Container", "max": {"cpu": "1"}},
+        {"type": "Container", "max": {"cpu": "5m", "memory": "90Mi"}},
+        {"type": "Container", "min": {"cpu": "3", "memory": "300Mi"}},
+        {"type": "Container", "max": {"cpu": "700m"}, "maxLimitRequestRatio": {"cpu": "3", "memory": "1500m"}},
+        {"type": "Pod", "max": {"cpu": "500m"}, "min": {"memory": "128Mi"}},
+    ],
+    ids=str,
+)
+async def test_helper_pod_is_fitted_into_a_limit_range(tenant: Tenant, limits: Manifest) -> None:
+    await tenant.create("v1", "LimitRange", "limitranges", spec={"limits": [limits]})
+    store = Store.model_validate({"s3": {"bucket": "etcd"}})
+    task = StoreTask(name="helper", store=store, arguments=("list",), settings=HelperSpec(), access=None)
+    pod = task.build_pod("agent", {"namespace": tenant.namespace})
+    with pytest.raises(Forbidden, match=r"usage per|ratio per"):
+        await tenant.kube.create(pod)
+    executor = Executor(context=make_context(tenant.kube), raw=pod, failed_writes=FailedWrites())
+    await executor.execute([Create(manifest=pod)])

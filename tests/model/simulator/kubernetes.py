@@ -142,7 +142,8 @@ class Controllers:
                 self._probe_readiness(pod)
 
     def _etcd_pods(self) -> list[Manifest]:
-        return [pod for pod in self.store.all("Pod") if RUN_BY not in (pod["metadata"].get("labels") or {})]
+        pods = map(Pod, self.store.all("Pod"))
+        return [pod.raw for pod in pods if RUN_BY not in pod.labels and not task_of(pod, Purpose.STORE)]
 
     def _sync_stateful_set(self, owner: Manifest) -> None:
         if owner.get("status", {}).get("observedGeneration") != owner["metadata"]["generation"]:

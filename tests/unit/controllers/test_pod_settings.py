@@ -24,7 +24,8 @@ from etcd_operator.controllers.cluster.resources.records import LastRestore, Pen
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.applied.rendering import find_spec_problems
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
-from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
+from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
 from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
 from etcd_operator.core.kube.views import Pod
@@ -265,3 +266,32 @@ def test_unusable_template_is_reported(section: str, container: str, spec: Manif
     assert words in problem
     assert f"spec.{section}.podTemplate" in problem
     assert HELPERS["relay"](applied) == HELPERS["relay"](desired_with())
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"containers": [{"name": "helper", "env": [{"name": "HTTPS_PROXY", "value": "http://proxy:3128"}]}]},
+        {"containers": [{"name": "helper", "env": [{"name": "https_proxy", "value": "http://proxy:3128"}]}]},
+        {"containers": [{"name": "helper", "env": [{"name": "AWS_REQUEST_PAYER", "value": "true"}]}]},
+        {"containers": [{"name": "helper", "envFrom": [{"secretRef": {"name": "proxy"}}]}]},
+        {"containers": [{"name": "helper", "volumeMounts": [{"name": "ca", "mountPath": "/etc/ssl/certs"}]}]},
+        {"hostAliases": [{"ip": "10.0.0.1", "hostnames": ["s3"]}]},
+        {"serviceAccountName": "uploader"},
+    ],
+)
+def test_backup_cannot_reach_its_store_in_a_way_that_a_restore_lacks(spec: Manifest) -> None:
+    own = backup(podTemplate={"spec": spec}, store={"s3": {"bucket": "etcd"}}).spec
+    (problem,) = backup_settings_problems(own.helpers, own.store)
+    assert "which a restore would lack" in problem
+
+
+def test_resources_that_the_user_set_are_not_fitted_into_a_limit_range() -> None:
+    for build in HELPERS.values():
+        assert not has_default_resources({"kind": "Pod", **build(desired_with(helpers={"resources": RESOURCES}))})
+
+
+def test_concurrent_containers_share_the_maximum_for_a_pod() -> None:
+    job = build_save_job(backup(verify="Restore"), cluster_of(desired_with(resources=RESOURCES)), image="i")
+    fitted = fit_resources(job, [{"spec": {"limits": [{"type": "Pod", "max": {"cpu": "301m"}}]}}])
+    assert {container["resources"]["limits"]["cpu"] for container in containers(template_of(fitted))} == {"150m"}

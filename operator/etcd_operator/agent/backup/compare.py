@@ -12,8 +12,9 @@ from typing import Any, Final
 
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.store.backends import BackupStore, open_store
-from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
+from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
@@ -47,10 +48,10 @@ async def compare(
     try:
         await store.put(manifest_name(name), updated_manifest.to_json().encode())
     except StoreError as error:
-        if not mismatch:
+        if mismatch:  # The backup must fail even if the store rejects the manifest update.
+            mismatch += f" This result could not be recorded in the store. {error}"
+        elif not isinstance(error, ObjectLockedError):  # An immutable manifest stays valid without the result.
             raise
-        # The backup must fail even if the store rejects the manifest update.
-        mismatch += f" This result could not be recorded in the store. {error}"
     if mismatch:
         raise AgentError(ErrorCode.VERIFICATION_FAILED, mismatch, retryable=False)
     return updated_manifest.to_result()

@@ -7,7 +7,8 @@ deleted first, because data without a manifest does not count as a backup.
 import os
 from typing import Any
 
-from etcd_operator.agent.store.backends import BackupStore, open_store
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data_name
@@ -16,15 +17,15 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data
 async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any]:
     """Delete the stored objects that the EtcdBackup with the UID `backup` wrote. Raises `AgentError`.
 
-    In the result, "deleted" is false if the stored backup `name` belongs to another EtcdBackup.
+    In the result, "deleted" is false if the stored backup `name` belongs to another EtcdBackup, and "freed" is
+    false if the store keeps the objects as earlier versions.
     """
     manifest = await stored_manifest(store, name)
     is_ours = manifest is None or manifest.backup == backup
-    if manifest is not None and is_ours:
-        await store.delete(manifest_name(name))
-    for encrypted in (False, True):  # An incomplete backup has no manifest that says whether it is encrypted.
-        await store.delete(data_name(name, backup, encrypted=encrypted))
-    return {"deleted": is_ours}
+    names = [manifest_name(name)] if manifest is not None and is_ours else []
+    # An incomplete backup has no manifest that says whether it is encrypted.
+    names += [data_name(name, backup, encrypted=encrypted) for encrypted in (False, True)]
+    return {"deleted": is_ours, "freed": await store.delete(*names)}
 
 
 async def main() -> dict[str, Any]:

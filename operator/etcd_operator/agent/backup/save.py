@@ -18,13 +18,15 @@ from typing import Any, Self
 from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_block, snapshot_error
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
-from etcd_operator.agent.store.backends import BackupStore, open_store
+from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.encryption import encryptor
-from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.errors import ChecksumRejectedError, ObjectLockedError, StoreError
+from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest, verify_stored_backup
 from etcd_operator.agent.store.stream import DamagedError, Packer
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode, data_name
@@ -50,8 +52,10 @@ class Task:
     certificate: str = ""
     verify: str = "Checksum"
     namespace: str = ""
-    #: The etcd cluster IDs that the same EtcdCluster had before it was restored.
-    former_cluster_ids: Sequence[str] = ()
+    #: The entries of the EtcdCluster's restore history that name etcd cluster IDs.
+    history: Sequence[str] = ()
+    #: The backup has the data that a restore is about to replace.
+    safety_snapshot: bool = False
     #: Find the stored backup with the ID `backup_uid`, and never take a snapshot.
     lookup_only: bool = False
     #: Fail instead of adopting a backup that an earlier EtcdBackup of the same name stored.
@@ -74,7 +78,7 @@ class Task:
             return False
         if (manifest.namespace, manifest.cluster) != (self.namespace, self.cluster):
             return False
-        return manifest.cluster_id in (self.cluster_id, *self.former_cluster_ids)
+        return manifest.cluster_id in (self.cluster_id, *former_cluster_ids(self.history))
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -127,7 +131,25 @@ class Upload:
 
 
 async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
-    """Ensure that the backup exists in the store, and return its manifest. Raises `AgentError`."""
+    """Ensure that the backup exists in the store. Raises `AgentError`.
+
+    Returns:
+        The fields of the manifest, and "locked_until" if the store reports a retention period.
+    """
+    try:
+        result = await _ensure_stored(task, store, client, progress)
+    except ChecksumRejectedError as error:
+        print(f"{error} Trying again without a checksum header.")
+        result = await _ensure_stored(task, store, client, progress)
+    try:
+        locked_until = await store.locked_until(manifest_name(task.name))
+    except StoreError as error:
+        print(error)  # The backup is complete, and its deletion checks the lock again.
+        return result
+    return {**result, "locked_until": timestamp(locked_until)} if locked_until else result
+
+
+async def _ensure_stored(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:
     if existing := await stored_manifest(store, task.name):
         result = _reuse_existing(task, existing)
         # Verify again: the earlier EtcdBackup may have reported damage in its status, which is lost.
@@ -167,6 +189,8 @@ async def store_snapshot(
         completed_at=timestamp(datetime.now(UTC)),
         verified="None" if task.verify == "None" else "Checksum",
         recipients=tuple(task.recipients),
+        history=tuple(task.history),
+        safety_snapshot=task.safety_snapshot,
         **source.manifest_fields(),
         key_ages=await source.read_key_ages() if source.read_key_ages else None,
         snapshot_bytes=upload.packer.snapshot.size,
@@ -208,7 +232,8 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
     if existing is None:
         raise StoreError(f"The manifest of backup {task.name} was created and then deleted during this backup.")
     if existing.backup != task.backup_uid:
-        await store.delete(manifest.data_name)
+        with contextlib.suppress(ObjectLockedError):
+            await store.delete(manifest.data_name)
         return _reuse_existing(task, existing)
     # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.
     await store.put(manifest_name(task.name), content)

@@ -20,7 +20,8 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.migration.cluster import SOURCE_TIMEOUT_SECONDS, Cluster, CurrentMember, open_client, read_task
 from etcd_operator.agent.migration.fence import confirm_source, require_no_other_alarm
-from etcd_operator.agent.store.backends import BackupStore, open_store
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest, stored_manifest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import probe_members

@@ -15,8 +15,9 @@ from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
-from etcd_operator.agent.store.backends import Readable, open_store
+from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import translate_store_errors
+from etcd_operator.agent.store.interface import Readable
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, ErrorCode
@@ -43,7 +44,7 @@ async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
     manifest = await restorable_manifest(store, name)
     partial = path.with_name(f".{path.name}.partial")
     try:
-        with translate_store_errors(str(path)), partial.open("wb") as file:
+        with translate_store_errors("write", str(path)), partial.open("wb") as file:
             async with contextlib.aclosing(read_stored_snapshot(store, manifest)) as chunks:
                 async for chunk in chunks:
                     await asyncio.to_thread(file.write, chunk)

@@ -23,8 +23,9 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
-from etcd_operator.agent.store.backends import READ_CHUNK_BYTES, Readable, open_store
+from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
+from etcd_operator.agent.store.interface import READ_CHUNK_BYTES, Readable
 from etcd_operator.clients.http import read_body
 from etcd_operator.core.budget import BudgetError
 from etcd_operator.core.etcd.model import bracket_ipv6

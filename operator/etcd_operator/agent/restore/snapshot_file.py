@@ -13,8 +13,8 @@ from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.restore.space import check_quota, check_volume_space
-from etcd_operator.agent.store.backends import Readable
 from etcd_operator.agent.store.errors import translate_store_errors
+from etcd_operator.agent.store.interface import Readable
 from etcd_operator.core.helper.protocol import ErrorCode, ImportOptions
 from etcd_operator.core.snapshot.bbolt import HEADER_BYTES, parse_header
 from etcd_operator.core.snapshot.database import read_contents, read_settings
@@ -38,7 +38,7 @@ async def import_snapshot(
     """
     download = path.with_name("download")
     try:
-        with translate_store_errors(str(path)):
+        with translate_store_errors("write", str(path)):
             sha256 = await _download(store, name, download)
             if options.sha256 and options.sha256.lower() != sha256:
                 raise InvalidSnapshotError(

@@ -22,8 +22,8 @@ from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import open_source
 from etcd_operator.agent.restore.snapshot_file import import_snapshot
 from etcd_operator.agent.restore.space import check_quota, check_volume_space
-from etcd_operator.agent.store.backends import Readable
 from etcd_operator.agent.store.errors import ObjectNotFoundError
+from etcd_operator.agent.store.interface import Readable
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions

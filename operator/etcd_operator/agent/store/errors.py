@@ -1,40 +1,65 @@
-"""Translates errno values, and the S3, GCS and Azure codes in obstore's error text, into user-facing messages."""
+"""Translates errno values, and the S3, GCS and Azure codes in obstore's error text, into user-facing messages.
+
+A message has the operation, the object, the cause that the server or the network reported, and advice if there is any.
+"""
 
 import errno
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from http import HTTPStatus
 
 from obstore.exceptions import BaseError
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.problem import sentences
 
 _NO_CREDENTIALS = "No credentials are set for the store, and the pod has no cloud identity. Configure one of them."
-#: Messages by substring of the error. The first match wins. Other codes are reported with the server's message.
-_KNOWN_ERRORS = {
-    "<Code>NoSuchBucket<": "The bucket does not exist. Create it, or correct its name.",
-    "<Code>ContainerNotFound<": "The Azure container does not exist. Create it, or correct its name.",
-    "<Code>InvalidAccessKeyId<": "The access key is unknown (InvalidAccessKeyId). Correct AWS_ACCESS_KEY_ID.",
-    "<Code>SignatureDoesNotMatch<": "The secret key is wrong (SignatureDoesNotMatch). Correct AWS_SECRET_ACCESS_KEY.",
-    "<Code>InvalidToken<": "The session token is invalid (InvalidToken). Correct AWS_SESSION_TOKEN.",
-    "<Code>ExpiredToken<": "The credentials have expired (ExpiredToken). Renew AWS_SESSION_TOKEN and its keys.",
-    "<Code>AccessDenied<": "The store denied access (AccessDenied). Check the permissions of the credentials.",
-    "Server failed to authenticate": "Azure rejected the credentials. Check them and the storage account name.",
+_CHECK_ROUTE = "Check the endpoint, and proxyURL if the store needs a proxy."
+#: Advice by substring of the error. The first match wins.
+_ADVICE = {
+    "<Code>NoSuchBucket<": "Create the bucket, or correct its name.",
+    "<Code>ContainerNotFound<": "Create the Azure container, or correct its name.",
+    "<Code>InvalidAccessKeyId<": "Correct AWS_ACCESS_KEY_ID.",
+    "<Code>SignatureDoesNotMatch<": "Correct AWS_SECRET_ACCESS_KEY.",
+    "<Code>InvalidToken<": "Correct AWS_SESSION_TOKEN.",
+    "<Code>ExpiredToken<": "Renew AWS_SESSION_TOKEN and its keys.",
+    "<Code>AuthorizationHeaderMalformed<": "Check the region.",
+    "Received redirect without LOCATION": "Check the region.",
+    "<Code>RequestTimeTooSkewed<": "Correct the clock of the pod's node.",
+    "<Code>InvalidObjectState<": "Retrieve the object from its archive class first.",
+    "<Code>AccessDenied<": "Check the permissions of the credentials, and the bucket policy.",
+    "Server failed to authenticate": "Check the Azure credentials and the storage account name.",
     "169.254.169.254": _NO_CREDENTIALS,
     "metadata.google.internal": _NO_CREDENTIALS,
-    "UnknownIssuer": "The store's certificate is signed by an unknown CA. Add the CA to the store settings.",
-    "NotValidForName": "The store's certificate is not valid for its host name. Check the endpoint.",
-    "InvalidCertificate": "The store's certificate is invalid.",
-    "dns error": "The store's host name cannot be resolved. Check the endpoint.",
-    "Connection refused": "The store refused the connection. Check the endpoint.",
-    "TimedOut": "The request to the store timed out.",
+    "ProxyAuthRequired": "Set PROXY_CREDENTIALS in the Secret of credentialsRef.",
+    "407 Proxy Authentication Required": "Set PROXY_CREDENTIALS in the Secret of credentialsRef.",
+    "UnknownIssuer": "The certificate is signed by an unknown CA. Name that CA in caRef.",
+    "NotValidForName": "The certificate is not valid for the host name. Check the endpoint.",
+    "dns error": _CHECK_ROUTE,
+    "Connect": _CHECK_ROUTE,
+    "TimedOut": _CHECK_ROUTE,
 }
+#: Amazon S3 gives no reason if a bucket policy denies an upload because of its headers.
+_DENIED_WRITE_ADVICE = "If the policy requires server-side encryption, set serverSideEncryption and kmsKeyID."
+#: How Amazon S3, MinIO, Azure and GCS refuse to change an object that a retention period or a hold protects.
+_LOCKED = re.compile(
+    r"protected by object lock|WORM protected|ObjectLocked|BlobImmutableDueTo|RetentionPolicyNotMet"
+    r"|ObjectUnderActiveHold",
+)
 #: Only the first line of a message is used, because Azure appends the request ID and time.
-_CODE, _MESSAGE = re.compile(r"<Code>(\w+)</Code>"), re.compile(r"<Message>([^<\n]*)")
+_CODE, _MESSAGE = re.compile(r"<Code>([\w.]+)</Code>"), re.compile(r"<Message>([^<\n]*)")
+_STATUS = re.compile(r"status code: (\d{3})([A-Za-z ]*)")
+#: obstore describes a network error only as "error sending request". Its debug dump has the innermost cause.
+_NETWORK_CAUSE = re.compile(
+    r'(?:message|error): "([^"]+)"|InvalidCertificate\(\s*(\w+)|(TimedOut|ProxyAuthRequired|TunnelUnsuccessful)'
+)
+_HOST = re.compile(r"Error performing \w+ (https?://[^/\s]+)")
 #: Codes for a missing object, as opposed to a missing bucket or container.
 _MISSING_OBJECT_CODES = ("NoSuchKey", "BlobNotFound", "")
-_MAX_MESSAGE_CHARS = 300
+_REFUSAL_STATUSES = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.CONFLICT)
+_MAX_CAUSE_CHARS = 400
 
 
 class StoreError(AgentError):
@@ -48,29 +73,90 @@ class ObjectNotFoundError(StoreError):
     """The store is accessible, but the object does not exist."""
 
 
+class ObjectLockedError(StoreError):
+    """A retention period or a hold in the store prevents the change."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, retryable=False)
+        self.code = ErrorCode.BACKUP_LOCKED
+
+
+class ChecksumRejectedError(StoreError):
+    """The store may have rejected an upload because of its checksum header. Later uploads do not have the header."""
+
+
 @contextmanager
-def translate_store_errors(path: str) -> Iterator[None]:
-    """Convert obstore and file system errors into a `StoreError` about `path`."""
+def translate_store_errors(operation: str, location: str, *, proxy: str = "") -> Iterator[None]:
+    """Convert obstore and file system errors into a `StoreError`.
+
+    Args:
+        operation: A verb that can follow "Cannot", such as "write".
+        location: The URL or path of the object.
+        proxy: The URL of the proxy that the request uses, or "".
+    """
     try:
         yield
     except (BaseError, OSError) as error:
-        code = _CODE.search(str(error))
-        if isinstance(error, FileNotFoundError) and (code[1] if code else "") in _MISSING_OBJECT_CODES:
-            raise ObjectNotFoundError(f"The file {path} does not exist.") from error
-        raise StoreError(_describe_error(error, path)) from error
+        if isinstance(error, FileNotFoundError) and error_code(error) in _MISSING_OBJECT_CODES:
+            raise ObjectNotFoundError(f"The file {location} does not exist.") from error
+        route = f" through the proxy {proxy}" if proxy else ""
+        message = sentences(f"Cannot {operation} {location}{route}: {_describe_cause(error)}")
+        if is_lock_error(str(error)):
+            raise ObjectLockedError(message) from error
+        raise StoreError(sentences(message, *_advise(error, operation))) from error
 
 
-def _describe_error(error: Exception, path: str) -> str:
-    """Return the user-facing message. It omits the path if the error affects the whole store."""
+def is_lock_error(response: str) -> bool:
+    """Return whether the text of an error says that the store protects the object from changes."""
+    return _LOCKED.search(response) is not None
+
+
+def may_reject_checksum(error: BaseException) -> bool:
+    """Return whether an upload failed as it does on services without checksum headers, which have no common code."""
+    status = _STATUS.search(str(error))
+    is_unsupported = status is not None and int(status[1]) in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_IMPLEMENTED)
+    return is_unsupported or error_code(error) == "SignatureDoesNotMatch"
+
+
+def has_response(error: BaseException) -> bool:
+    """Return whether the server answered the request that failed."""
+    return isinstance(error, FileNotFoundError) or _STATUS.search(str(error)) is not None
+
+
+def is_refusal(error: AgentError) -> bool:
+    """Return whether the store works, but does not provide this object, for example because it is archived."""
+    status = _STATUS.search(str(error.__cause__))
+    is_refused = status is not None and int(status[1]) in _REFUSAL_STATUSES
+    return is_refused or isinstance(error.__cause__, PermissionError) or not error.retryable
+
+
+def error_code(error: BaseException) -> str:
+    """Return the code in the server's response, such as AccessDenied, or "" if there is none."""
+    code = _CODE.search(str(error))
+    return code[1] if code else ""
+
+
+def _describe_cause(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno is not None:
-        full = error.errno in (errno.ENOSPC, errno.EDQUOT)
-        return "The volume is full." if full else f"Cannot access {path}: {error.strerror or error}."
+        return "The volume is full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else str(error.strerror or error)
     text = str(error)
-    if known := next((description for part, description in _KNOWN_ERRORS.items() if part in text), ""):
-        return known
-    if (code := _CODE.search(text)) and (message := _MESSAGE.search(text)):
-        return f"Cannot access {path}: {message[1].rstrip('.')} ({code[1]})."[:_MAX_MESSAGE_CHARS]
-    return f"Cannot access {path}: {summarize_error(error)}."[:_MAX_MESSAGE_CHARS]
+    if (code := error_code(error)) and (message := _MESSAGE.search(text)):
+        return f"{message[1].rstrip('.')[:_MAX_CAUSE_CHARS]} ({code})"
+    host = _HOST.search(text)
+    if host and (status := _STATUS.search(text)):
+        return f"{host[1]} answered {status[1]} {code or status[2].strip()}"
+    if host and (causes := _NETWORK_CAUSE.findall(text)):
+        return f"The request to {host[1]} failed ({''.join(causes[-1])[:_MAX_CAUSE_CHARS]})"
+    return summarize_error(error)[:_MAX_CAUSE_CHARS]
+
+
+def _advise(error: Exception, operation: str) -> list[str]:
+    if isinstance(error, OSError) and error.errno is not None:
+        return []
+    advice = [text for part, text in _ADVICE.items() if part in str(error)][:1]
+    if operation == "write" and error_code(error) == "AccessDenied":
+        advice.append(_DENIED_WRITE_ADVICE)
+    return advice
 
 
 def summarize_error(error: Exception) -> str:

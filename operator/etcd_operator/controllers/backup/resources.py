@@ -13,20 +13,14 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
-from etcd_operator.core.backup.restore_history import former_cluster_ids
+from etcd_operator.core.backup.restore_history import cluster_id_entries
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access, with_identity
-from etcd_operator.core.helper.pod import (
-    Purpose,
-    agent_container,
-    helper_container,
-    helper_pod,
-    loopback_tls,
-    purpose_labels,
-)
+from etcd_operator.core.backup.store_pod import store_container
+from etcd_operator.core.helper.pod import Purpose, helper_container, helper_pod, loopback_tls, purpose_labels
 from etcd_operator.core.helper.protocol import EXIT_PERMANENT, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
 from etcd_operator.core.helper.settings import (
-    CPU_LIMIT_CORES,
     apply_settings,
     helper_settings,
     layer_settings,
@@ -80,7 +74,8 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         "cluster": cluster.metadata.name,
         "cluster_id": cluster.status.cluster_id,
         "namespace": backup.metadata.namespace,
-        "former_cluster_ids": sorted(former_cluster_ids(cluster.status.restore_history or ())),
+        "history": sorted(cluster_id_entries(cluster.status.restore_history or ())),
+        "safety_snapshot": SAFETY_SNAPSHOT_LABEL in backup.metadata.labels,
         "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
         "certificate": _CERTIFICATE_PATH if tls else "",
         "verify": backup.spec.verify,
@@ -135,7 +130,7 @@ def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: 
 def build_remove_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
     """Build the Job that deletes the backup from the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
-    container = _store_container(access, image, CONTAINER, "remove")
+    container = store_container(access, image, CONTAINER, "remove")
     container["env"].append({"name": UID_VARIABLE, "value": stored_backup_id(backup)})
     return _job(backup, Purpose.BACKUP_REMOVE, access, [container], cluster)
 
@@ -189,16 +184,8 @@ def _failure_rules(containers: list[Manifest]) -> list[Manifest]:
     ]
 
 
-def _store_container(access: StoreAccess, image: str, name: str, *arguments: str) -> Manifest:
-    # CPU time is shared in proportion to requests, so a small request favors etcd members on a busy node.
-    requests = {"cpu": "10m", "memory": "96Mi"}
-    resources = {"requests": requests, "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"}}
-    mounts = list(access.mounts)
-    return agent_container(name, image, arguments, env=list(access.env), resources=resources, volumeMounts=mounts)
-
-
 def _save_container(access: StoreAccess, image: str, task: dict[str, Any]) -> Manifest:
-    container = _store_container(access, image, CONTAINER, "save")
+    container = store_container(access, image, CONTAINER, "save")
     container["env"].append({"name": TASK_VARIABLE, "value": json.dumps(task, sort_keys=True)})
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     return container
@@ -234,10 +221,10 @@ def _test_restore_containers(
         *loopback_tls(f"{_VERIFY_DIR}/tls"),
     ]
     return [
-        _store_container(fetch_access, image, "fetch", "fetch", snapshot),
+        store_container(fetch_access, image, "fetch", "fetch", snapshot),
         _etcd_container(cluster, "restore", ["etcdutl", "snapshot", "restore", snapshot, *member_flags]),
         {**_etcd_container(cluster, "etcd", serve), "restartPolicy": "Always"},
-        _store_container(access, image, "compare", "compare", f"{_VERIFY_DIR}/tls"),
+        store_container(access, image, "compare", "compare", f"{_VERIFY_DIR}/tls"),
     ]
 
 

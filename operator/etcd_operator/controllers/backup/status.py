@@ -143,6 +143,8 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     ]
     if details["encrypted"]:
         sentences.append("The backup is encrypted.")
+    if details["locked_until"]:
+        sentences.append(f"The store locks it until {details['locked_until']:%Y-%m-%d %H:%M} UTC.")
     if test_restore_error:
         reason = BackupReason.RESTORE_NOT_TESTED
         sentences.append(f"The test restore could not run: {test_restore_error}")
@@ -202,7 +204,8 @@ def _backup_details(observed: Observation) -> dict[str, Any]:
 
     The values come from the Job's manifest, or from the previous status if the pods are gone.
     """
-    if result := observed.result or observed.stored_manifest:
+    if observed.result or observed.stored_manifest:
+        result = {**(observed.stored_manifest or {}), **(observed.result or {})}  # Only the first has the lock.
         # The agent accepts an existing backup only if it has the recipients of the spec.
         return {**_details_from_manifest(result), "encrypted": bool(observed.backup.spec.recipients)}
     previous = observed.backup.status
@@ -220,6 +223,7 @@ def _details_from_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
         "verified": result["verified"],
         "warning": _warning(result),
         "duration": format_age(int((completed_at - started_at).total_seconds())),
+        "locked_until": datetime.fromisoformat(result["locked_until"]) if "locked_until" in result else None,
         "cluster_id": result["cluster_id"],
         "etcd_version": result["etcd_version"],
         "member": result["member"],

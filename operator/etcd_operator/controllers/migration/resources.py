@@ -13,7 +13,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration, SourceStatus
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import EtcdRestoreSpec, RestoreFrom
-from etcd_operator.api.store import BackupLocation, Store, VolumeStore
+from etcd_operator.api.store import RestoreLocation, Store, VolumeStore
 from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings, recorded_settings
@@ -103,7 +103,7 @@ def restore_spec(migration: EtcdMigration, attempt: Attempt) -> EtcdRestoreSpec:
     name = attempt_name(migration, attempt)
     return EtcdRestoreSpec(
         cluster_ref=LocalObjectReference(name=migration.spec.cluster_ref.name),
-        from_=RestoreFrom(location=BackupLocation(store=_store(name), name=name)),
+        from_=RestoreFrom(location=RestoreLocation(store=_store(name), name=name)),
         safety_snapshot=False,
     )
 

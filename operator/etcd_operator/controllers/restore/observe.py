@@ -8,8 +8,11 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, ETCDRESTORES, SECRETS
+from etcd_operator.clients.kube.store_pods import observe_store_run
+from etcd_operator.controllers.restore.plan.latest import found_source, search_task
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
@@ -18,9 +21,14 @@ from etcd_operator.controllers.restore.state import (
     other_restore_ids,
 )
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
+from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import choose_scheduled_backup, not_found_problem, restore_source_of
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem
+
+#: `_with_search` replaces this source.
+_UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backup is selected yet.", transient=True)
 
 
 def is_finalized(restore: EtcdRestore) -> bool:
@@ -33,7 +41,7 @@ def is_finalized(restore: EtcdRestore) -> bool:
     )
 
 
-async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | None:
+async def observe(kube: Kube, images: AgentImage, raw: Manifest, now: datetime) -> Observation | None:
     """Parse the restore and read its dependencies. Return None if it is finished and finalized."""
     restore = EtcdRestore.model_validate(raw)
     namespace = restore.metadata.namespace
@@ -43,6 +51,7 @@ async def observe(kube: Kube, raw: Manifest, now: datetime) -> Observation | Non
     observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=source)
     cluster = await kube.get(ETCDCLUSTERS, namespace, observed.cluster_name)
     observed = replace(observed, cluster=EtcdCluster.model_validate(cluster) if cluster else None)
+    observed = await _with_search(kube, images, observed)
     observed = replace(observed, identity=await _read_identity(kube, observed))
     if cluster is None:
         return observed
@@ -67,7 +76,7 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
     if restore.status.source:
         return restore.status.source
     if source.location:
-        return RestoreSource(location=source.location)
+        return _UNSELECTED if source.location.latest else RestoreSource(location=source.location.of_one_backup())
     reference = source.backup_ref or source.schedule_ref
     assert reference is not None, "the CRD requires exactly one source"
     name = reference.name
@@ -81,6 +90,16 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
         name = choice
     raw = await kube.get(ETCDBACKUPS, namespace, name)
     return restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
+
+
+async def _with_search(kube: Kube, images: AgentImage, observed: Observation) -> Observation:
+    """Add the search for the latest backup in a store, and its result until the status has recorded a source."""
+    restore, location = observed.restore, observed.restore.spec.from_.location
+    if location is None or not location.latest:
+        return observed
+    task = search_task(restore, location.store, observed.cluster)
+    search = await observe_store_run(kube, images, StoreRun(owner=restore, task=task))
+    return replace(observed, search=search, source=restore.status.source or found_source(search, observed.at))
 
 
 async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | None:

@@ -15,6 +15,7 @@ from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, Rest
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.managed_fields import field_set_at
@@ -36,6 +37,8 @@ class Observation:
     cluster: EtcdCluster | None
     #: The backup to restore, or why it is unavailable.
     source: RestoreSource | Problem
+    #: The search for the latest backup in a store. None unless `spec.from.location.latest` is set.
+    search: StoreRun | None = None
     #: The safety snapshot, which is a backup of the pre-restore data.
     snapshot: EtcdBackup | None = None
     #: The source EtcdBackup, if this restore found its data damaged but its status is still Completed.

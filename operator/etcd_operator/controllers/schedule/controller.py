@@ -7,20 +7,24 @@ its EtcdBackups changes.
 
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import replace
 
 from etcd_operator.api.schedule import EtcdBackupScheduleStatus
 from etcd_operator.clients.kube.backup_users import find_backup_users
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, NotFound
+from etcd_operator.clients.kube.store_pods import observe_store_run
 from etcd_operator.controllers.schedule.execute import ScheduleExecutor
 from etcd_operator.controllers.schedule.observe import observe
 from etcd_operator.controllers.schedule.plan.backups import parse_schedule_name
 from etcd_operator.controllers.schedule.plan.rules import delete_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.runs import requeue_delay, run_not_started
+from etcd_operator.controllers.schedule.plan.store_check import failed_check, plan_store_check
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Plan
 from etcd_operator.core.timetable import InvalidScheduleError, Timetable
 from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
@@ -51,7 +55,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         except InvalidScheduleError:
             return None
         plan = plan_run(observed, timetable)
-        if plan.steps or await self._find_prunable(self._cache, observed, timetable):
+        if plan.steps or observed.store_check or await self._find_prunable(self._cache, observed, timetable):
             return None
         status = build_status(observed, timetable, plan.problem)
         if has_changed(raw, status):
@@ -79,8 +83,25 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         for record in prunable[:MAX_DELETIONS_PER_RECONCILE]:
             with suppress(Conflict, NotFound):  # The backup changed. The next reconcile evaluates it again.
                 await executor.execute(delete_backup(record))
-        await self._update_status(memory.key, observed, build_status(observed, timetable, plan.problem))
-        return Result(requeue_after=plan.requeue_after or requeue_delay(observed, timetable))
+        if observed.store_check:
+            store_check = await observe_store_run(self._kube, self._context.agent_image, observed.store_check)
+            observed = replace(observed, store_check=store_check)
+        store_problem = await self._check_store(executor, observed)
+        await self._update_status(memory.key, observed, build_status(observed, timetable, plan.problem, store_problem))
+        store_delay = store_problem.requeue_after if store_problem else None
+        delays = (plan.requeue_after or requeue_delay(observed, timetable), store_delay)
+        return Result(requeue_after=min(filter(None, delays), default=None))
+
+    async def _check_store(self, executor: ScheduleExecutor, observed: Observation) -> Problem | None:
+        """Advance the test of the store, and return why it has not passed."""
+        plan = plan_store_check(observed)
+        try:
+            await executor.execute(plan.steps)
+        except RejectedError as rejected:
+            if plan.problem is None:
+                return None  # Only the cleanup has failed. The next reconcile repeats it.
+            return replace(failed_check(rejected.problem.message), requeue_after=rejected.problem.requeue_after)
+        return plan.problem
 
     async def _observe(self, memory: Memory, reader: Reader, raw: Manifest) -> Observation:
         self._set_dependencies(memory, Key("EtcdCluster", memory.key.namespace, raw["spec"]["clusterRef"]["name"]))

@@ -2,12 +2,15 @@
 
 from datetime import datetime
 
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.clients.kube.cache import Reader
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
+from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.names import Manifest
 
 
@@ -24,4 +27,20 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
 
     labels = {SCHEDULE_LABEL: schedule.metadata.name}
     backups = await reader.scan(ETCDBACKUPS, namespace, parse_own_backup, labels=labels)
-    return Observation(schedule=schedule, raw=raw, at=now, backups=sort_backups(backups, now), cluster=cluster_status)
+    return Observation(
+        schedule=schedule,
+        raw=raw,
+        at=now,
+        backups=sort_backups(backups, now),
+        cluster=cluster_status,
+        store_check=await _find_store_check(reader, schedule, cluster),
+    )
+
+
+async def _find_store_check(reader: Reader, schedule: EtcdBackupSchedule, cluster: Manifest | None) -> StoreRun | None:
+    """Return the test of the store if it is needed or still has a pod. See `observe_store_run` for its state."""
+    task = store_check_task(schedule, EtcdClusterSpec.model_validate((cluster or {}).get("spec") or {}))
+    is_needed = not schedule.spec.suspend and schedule.status.checked_store != task.id
+    if is_needed or await reader.get(PODS, schedule.metadata.namespace, task.name):
+        return StoreRun(owner=schedule, task=task)
+    return None

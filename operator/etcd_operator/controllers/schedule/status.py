@@ -8,31 +8,44 @@ from datetime import timedelta
 from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
+from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
+from etcd_operator.controllers.schedule.plan.store_check import checked_store
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, describe_backups
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import ACCEPT_DATA
-from etcd_operator.core.problem import Problem
+from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.timetable import Timetable
 
 #: How far back the sizes of snapshots are compared.
 TREND_WINDOW = timedelta(days=7)
 
 
-def build_status(observed: Observation, timetable: Timetable, run_problem: Problem | None) -> EtcdBackupScheduleStatus:
-    """Build the status of a schedule with a valid spec. `run_problem` is why a due run has not started.
+def build_status(
+    observed: Observation, timetable: Timetable, run_problem: Problem | None, store_problem: Problem | None = None
+) -> EtcdBackupScheduleStatus:
+    """Build the status of a schedule with a valid spec.
 
     A schedule is Ready before its first run and while it is suspended, so that neither blocks a GitOps rollout.
+
+    Args:
+        run_problem: Why a due run has not started.
+        store_problem: Why the store has not passed its test.
     """
     problem = _find_problem(observed, run_problem)
+    if problem is None and store_problem and not store_problem.transient:
+        problem = store_problem
     up_to_date = _up_to_date_condition(observed, timetable, problem or run_problem)
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
     degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
-    ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, up_to_date.message)
+    summary = sentences(up_to_date.message, _describe_locks(locked_backups(observed, timetable)))
+    ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
     phase = "Active"
+    if store_problem:
+        ready = ConditionState("Ready", "False", store_problem.reason, store_problem.message)
     if problem:
         degraded = ConditionState("Degraded", "True", problem.reason, problem.message)
         ready = ConditionState("Ready", "False", problem.reason, problem.message)
@@ -50,6 +63,7 @@ def build_status(observed: Observation, timetable: Timetable, run_problem: Probl
         next_schedule_time=next_run_time(observed, timetable),
         last_backup=_backup_summary(last) if last else None,
         held_backups=_held_summaries(observed) or None,
+        checked_store=checked_store(observed),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )
@@ -133,6 +147,17 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
         message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
         return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
     return None
+
+
+def _describe_locks(locked: list[BackupRecord]) -> str:
+    times = [backup.locked_until for backup in locked if backup.locked_until]
+    if not times:
+        return ""
+    stored = Quantity.from_bytes(sum(backup.stored_bytes for backup in locked))
+    return (
+        f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}). "
+        f"The next lock ends at {min(times):%Y-%m-%d %H:%M} UTC."
+    )
 
 
 def _describe_pause(observed: Observation) -> str:

@@ -4,19 +4,8 @@ A name does not identify data: an EtcdCluster that is deleted with its volumes a
 etcd cluster ID, because every restore, rollback, quorum recovery and migration changes it.
 """
 
-from collections.abc import Iterable
-
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.core.backup.restore_history import former_cluster_ids, source_cluster_ids
-
-
-def lineage(cluster_id: str, history: Iterable[str]) -> frozenset[str]:
-    """Return the etcd cluster IDs that data descends from, given its current ID and its restore history.
-
-    These are the current ID, the former ones, and those of the backups that were restored.
-    """
-    entries = tuple(history)
-    return former_cluster_ids(entries) | source_cluster_ids(entries) | {cluster_id}
+from etcd_operator.core.backup.restore_history import lineage
 
 
 def cluster_lineage(status: EtcdClusterStatus) -> frozenset[str]:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.helper.protocol import data_name
+from etcd_operator.core.kube.timestamps import parse_timestamp
 
 MANIFEST_FORMAT_VERSION: Final = 1
 #: Holds the SHA-256 of the other fields, which detects corruption in the store.
@@ -42,6 +43,8 @@ class BackupManifest:
         key_ages: Measured just after the snapshot. None if they are unknown.
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
+        history: The entries of the cluster's restore history that name etcd cluster IDs. See `restore_history`.
+        safety_snapshot: The backup has the data that a restore was about to replace.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.
     """
@@ -68,6 +71,8 @@ class BackupManifest:
     key_ages: KeyAges | None = None
     hash: KeysHash | None = None
     corrupt: bool = False
+    history: tuple[str, ...] = ()
+    safety_snapshot: bool = False
     recipients: tuple[str, ...] = ()
     verified: str = "None"
     verification_error: str = ""
@@ -79,8 +84,8 @@ class BackupManifest:
         return data_name(self.name, self.backup, encrypted=bool(self.recipients))
 
     def to_result(self) -> dict[str, Any]:
-        """Return the fields for the agent's termination message. The recipients are omitted, as they may not fit."""
-        return {name: value for name, value in asdict(self).items() if name != "recipients"}
+        """Return the fields for the agent's termination message. The lists that may not fit are omitted."""
+        return {name: value for name, value in asdict(self).items() if name not in ("recipients", "history")}
 
     def to_json(self) -> str:
         """Serialize the manifest with a digest of its fields."""
@@ -101,6 +106,7 @@ class BackupManifest:
             values = {item.name: data[item.name] for item in fields(cls) if item.name in data}
             values["members"] = tuple(map(str, data["members"]))
             values["recipients"] = tuple(map(str, data.get("recipients", ())))
+            values["history"] = tuple(map(str, data.get("history", ())))
             if ages := data.get("key_ages"):
                 revisions = tuple(map(int, ages["oldest_revisions"]))
                 values["key_ages"] = KeyAges(
@@ -108,11 +114,16 @@ class BackupManifest:
                 )
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
+            parse_timestamp(manifest.started_at)
         except (KeyError, TypeError, ValueError) as error:
             raise UnreadableManifestError(f"The backup manifest cannot be read: {error}.") from None
         for item in (manifest.snapshot_bytes, manifest.stored_bytes, manifest.revision, manifest.keys):
             if not isinstance(item, int) or item < 0:
                 raise UnreadableManifestError(f"The backup manifest contains an invalid number: {item!r}.")
+        # These fields are shown in terminals, and anyone who can write to the store can set them.
+        texts = (manifest.backup, manifest.namespace, manifest.cluster, manifest.cluster_id, manifest.etcd_version)
+        if not all(isinstance(text, str) and text.isprintable() for text in (*texts, manifest.verification_error)):
+            raise UnreadableManifestError("The backup manifest contains invalid text.")
         return manifest
 
 

@@ -83,6 +83,8 @@ class ScheduleReason(StrEnum):
 
     AS_EXPECTED = "AsExpected"
     SCHEDULED = "Scheduled"
+    CHECKING_STORE = "CheckingStore"
+    STORE_NOT_READY = "StoreNotReady"
     SUSPENDED = "Suspended"
     CLUSTER_HIBERNATED = "ClusterHibernated"
     INVALID_SPEC = "InvalidSpec"

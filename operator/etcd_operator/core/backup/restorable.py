@@ -12,10 +12,13 @@ from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
+from etcd_operator.core.backup.restore_history import split_history
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
+from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
 from etcd_operator.core.problem import Problem, sentences
 
 #: The oldest etcd whose snapshots are tested.
@@ -28,6 +31,24 @@ STALLED_BACKUP_REASONS = (
     BackupReason.CONNECTING,
     BackupReason.RETRYING,
 )
+
+
+def contents_of(backup: EtcdBackup) -> Contents:
+    """Return what an EtcdBackup reports about its data."""
+    cluster_id = backup.status.cluster_id or ""
+    is_accepted = bool(cluster_id) and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id
+    ages = backup.status.key_ages
+    return Contents(
+        name=backup.metadata.name,
+        cluster_id=cluster_id,
+        keys=backup.status.keys,
+        revision=backup.status.revision,
+        key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
+        is_accepted=is_accepted,
+        is_corrupt=backup.status.warning == "Corrupt",
+        is_confirmed=backup.status.warning != "WithoutQuorum",
+        history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
+    )
 
 
 def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:

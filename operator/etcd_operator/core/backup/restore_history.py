@@ -54,6 +54,15 @@ def source_cluster_ids(history: Iterable[str]) -> frozenset[str]:
     return frozenset(cluster_id for cluster_id, _ in _sources(history))
 
 
+def lineage(cluster_id: str, history: Iterable[str]) -> frozenset[str]:
+    """Return the etcd cluster IDs that data descends from, given its current ID and its restore history.
+
+    These are the current ID, the former ones, and those of the backups that were restored.
+    """
+    entries = tuple(history)
+    return former_cluster_ids(entries) | source_cluster_ids(entries) | {cluster_id}
+
+
 def restored_revision(history: Iterable[str], cluster_id: str) -> int | None:
     """Return the highest revision of an etcd cluster from which a backup was restored, or None if none is known."""
     revisions = (revision for source_id, revision in _sources(history) if source_id == cluster_id)

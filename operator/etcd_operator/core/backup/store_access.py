@@ -5,19 +5,26 @@ because the kubelet injects them from the user's Secret.
 """
 
 import json
+import re
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.store import AzureStore, GCSStore, S3Store, SnapshotFile, Store, VolumeStore
 from etcd_operator.core.helper.protocol import (
     IDENTITY_VARIABLE,
     IMPORT_VARIABLE,
     NAME_VARIABLE,
+    PROXY_CREDENTIALS_VARIABLE,
     STORE_VARIABLE,
     ImportOptions,
     data_name,
 )
+from etcd_operator.core.helper.settings import HELPER_CONTAINER, helper_problems
+from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.pod_template import container_patch
+from etcd_operator.core.problem import list_names
 
 _CREDENTIALS_VOLUME, _CA_VOLUME, _BACKUPS_VOLUME = "store-credentials", "store-ca", "backups"
 _CREDENTIALS_PATH, _CA_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
@@ -25,6 +32,12 @@ _IDENTITY_VOLUME, _IDENTITY_PATH = "backup-identity", "/backup-identity"
 
 #: azure-workload-identity gives a pod the identity of its ServiceAccount only if the pod has this label.
 _AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
+
+#: The environment variables that change how the storage libraries reach a store.
+_STORE_VARIABLES = re.compile(r"(?i:(https?|all)_proxy)|(AWS|AZURE|GOOGLE|SSL_CERT)_\w+")
+
+#: The places where the storage libraries find CAs and host names.
+_TRUST_PATHS = re.compile(r"/etc/(ssl|pki|hosts|resolv)|/usr/lib/ssl")
 
 #: UID and GID of the operator's image. Volumes are made writable for this group.
 AGENT_USER = 65532
@@ -73,79 +86,124 @@ def with_import(access: StoreAccess, snapshot: SnapshotFile) -> StoreAccess:
 
 def _access(store: Store) -> StoreAccess:
     if store.s3:
-        return _s3(store.s3)
+        return _with_common_settings(store, store.s3, *_s3(store.s3))
     if store.gcs:
-        return _gcs(store.gcs)
+        return _with_common_settings(store, store.gcs, *_gcs(store.gcs))
     if store.azure:
-        return _azure(store.azure)
+        return _with_common_settings(store, store.azure, *_azure(store.azure))
     assert store.volume is not None, "the CRD requires exactly one store type"
     return _volume(store.volume)
 
 
+def store_url(store: Store) -> str:
+    """Return what precedes the name of each object in its URL for display, such as s3://bucket/prefix/."""
+    if store.s3:
+        return f"s3://{store.s3.bucket}/{store.s3.prefix}"
+    if store.gcs:
+        return f"gs://{store.gcs.bucket}/{store.gcs.prefix}"
+    if store.azure:
+        return f"azure://{store.azure.account}/{store.azure.container}/{store.azure.prefix}"
+    assert store.volume is not None, "the CRD requires exactly one store type"
+    return f"volume://{store.volume.claim_name}/{store.volume.path}{'/' if store.volume.path else ''}"
+
+
 def backup_url(store: Store, name: str, uid: str, *, encrypted: bool) -> str:
     """Return the location of a backup's data for display, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
-    file = data_name(name, uid, encrypted=encrypted)
-    if store.s3:
-        return f"s3://{store.s3.bucket}/{store.s3.prefix}{file}"
-    if store.gcs:
-        return f"gs://{store.gcs.bucket}/{store.gcs.prefix}{file}"
-    if store.azure:
-        return f"azure://{store.azure.account}/{store.azure.container}/{store.azure.prefix}{file}"
-    assert store.volume is not None
-    return f"volume://{store.volume.claim_name}/{store.volume.path}{'/' if store.volume.path else ''}{file}"
+    return store_url(store) + data_name(name, uid, encrypted=encrypted)
 
 
-def _s3(s3: S3Store) -> StoreAccess:
+def backup_settings_problems(settings: HelperSpec, store: Store) -> list[str]:
+    """Return one message for each reason why the pod settings of an EtcdBackup or a schedule cannot be used.
+
+    A restore does not get these settings. If they were needed to reach the store, the backup could not be restored.
+    """
+    if problems := helper_problems(settings, "spec"):
+        return problems
+    if store.object_store is None:
+        return []
+    container = container_patch(settings.pod_template, HELPER_CONTAINER)
+    names = [variable["name"] for variable in keyed_items(container.get("env"), "name")]
+    fields = [f"the variable {name}" for name in names if _STORE_VARIABLES.fullmatch(name)]
+    if container.get("envFrom"):
+        fields.append("envFrom")
+    mounts = keyed_items(container.get("volumeMounts"), "mountPath")
+    fields += [f"a mount at {mount['mountPath']}" for mount in mounts if _TRUST_PATHS.match(mount["mountPath"])]
+    fields += [name for name in ("hostAliases", "dnsConfig", "dnsPolicy") if settings.pod_template.spec.get(name)]
+    has_identity = store.object_store.credentials_ref or store.object_store.service_account_name
+    if settings.pod_template.spec.get("serviceAccountName") and not has_identity:
+        fields.append("serviceAccountName")
+    if not fields:
+        return []
+    message = (
+        f"The field spec.podTemplate sets {list_names(fields)}, which a restore would lack. Use proxyURL, caRef, "
+        "credentialsRef or serviceAccountName in spec.store instead. Put other settings for the store in "
+        "spec.helpers.podTemplate of the EtcdCluster, which also applies to its restores."
+    )
+    return [message]
+
+
+def _with_common_settings(
+    store: Store, backend: S3Store | GCSStore | AzureStore, settings: dict[str, Any], access: StoreAccess
+) -> StoreAccess:
+    """Add what all object stores have in common to the agent's settings and the pod's parts for one kind of store."""
+    settings = {**settings, "prefix": backend.prefix, "url": store_url(store)}
+    if backend.storage_class:
+        settings["storage_class"] = backend.storage_class
+    if backend.proxy_url:
+        settings["proxy"] = backend.proxy_url
+    if backend.proxy_url and backend.credentials_ref:
+        login = _env_from_secret(backend.credentials_ref.name, (), (PROXY_CREDENTIALS_VARIABLE,))
+        access = replace(access, env=(*access.env, *login))
+    if backend.ca_ref:
+        settings["ca"] = f"{_CA_PATH}/ca.crt"
+        secret = backend.ca_ref.name
+        mounts, volumes = secret_files(_CA_VOLUME, _CA_PATH, secret)
+        secrets = {**access.secrets, secret: (*access.secrets.get(secret, ()), "ca.crt")}
+        access = replace(access, mounts=(*access.mounts, *mounts), volumes=(*access.volumes, *volumes), secrets=secrets)
+    return replace(access, env=(_store_variable(settings), *access.env), service_account=backend.service_account_name)
+
+
+def _s3(s3: S3Store) -> tuple[dict[str, Any], StoreAccess]:
     config: dict[str, Any] = {"region": s3.region, "virtual_hosted_style_request": not s3.path_style}
+    settings: dict[str, Any] = {"kind": "s3", "bucket": s3.bucket, "config": config}
     if s3.endpoint:
-        scheme, host = s3.endpoint.rstrip("/").split("://")
+        settings["endpoint"] = s3.endpoint.rstrip("/")
+        scheme, host = settings["endpoint"].split("://")
         # obstore adds the bucket to the host name for the default AWS endpoint, but not for a custom one.
         config["endpoint"] = f"{scheme}://{'' if s3.path_style else f'{s3.bucket}.'}{host}"
+    if s3.checksum:
+        settings["checksum"] = s3.checksum
+    if s3.server_side_encryption:
+        config["server_side_encryption"] = s3.server_side_encryption
+    if s3.kms_key_id:
+        config["sse_kms_key_id"] = s3.kms_key_id
+    if s3.credentials_ref is None:
+        return settings, StoreAccess(env=())
     keys = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
-    secrets: dict[str, tuple[str, ...]] = {s3.credentials_ref.name: keys} if s3.credentials_ref else {}
-    env = _env_from_secret(s3.credentials_ref.name, keys, ("AWS_SESSION_TOKEN",)) if s3.credentials_ref else []
-    settings: dict[str, Any] = {"kind": "s3", "bucket": s3.bucket, "prefix": s3.prefix, "config": config}
-    mounts: list[Manifest] = []
-    volumes: list[Manifest] = []
-    if s3.ca_ref:
-        settings["ca"] = f"{_CA_PATH}/ca.crt"
-        secrets |= {s3.ca_ref.name: (*secrets.get(s3.ca_ref.name, ()), "ca.crt")}
-        mounts, volumes = secret_files(_CA_VOLUME, _CA_PATH, s3.ca_ref.name)
-    return StoreAccess(
-        env=(_store_variable(settings), *env),
-        mounts=tuple(mounts),
-        volumes=tuple(volumes),
-        service_account=s3.service_account_name,
-        secrets=secrets,
-    )
+    env = _env_from_secret(s3.credentials_ref.name, keys, ("AWS_SESSION_TOKEN",))
+    return settings, StoreAccess(env=tuple(env), secrets={s3.credentials_ref.name: keys})
 
 
-def _gcs(gcs: GCSStore) -> StoreAccess:
-    settings: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "prefix": gcs.prefix, "config": {}}
+def _gcs(gcs: GCSStore) -> tuple[dict[str, Any], StoreAccess]:
+    settings: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "config": {}}
     if gcs.credentials_ref is None:
-        return StoreAccess(env=(_store_variable(settings),), service_account=gcs.service_account_name)
+        return settings, StoreAccess(env=())
     settings["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
     mounts, volumes = secret_files(_CREDENTIALS_VOLUME, _CREDENTIALS_PATH, gcs.credentials_ref.name)
-    return StoreAccess(
-        env=(_store_variable(settings),),
-        mounts=tuple(mounts),
-        volumes=tuple(volumes),
-        service_account=gcs.service_account_name,
-        secrets={gcs.credentials_ref.name: ("credentials.json",)},
-    )
+    secrets: dict[str, tuple[str, ...]] = {gcs.credentials_ref.name: ("credentials.json",)}
+    return settings, StoreAccess(env=(), mounts=tuple(mounts), volumes=tuple(volumes), secrets=secrets)
 
 
-def _azure(azure: AzureStore) -> StoreAccess:
+def _azure(azure: AzureStore) -> tuple[dict[str, Any], StoreAccess]:
     config = {"account_name": azure.account, **({"endpoint": azure.endpoint} if azure.endpoint else {})}
-    settings = {"kind": "azure", "bucket": azure.container, "prefix": azure.prefix, "config": config}
     keys = ("AZURE_STORAGE_ACCOUNT_KEY", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID")
     env = _env_from_secret(azure.credentials_ref.name, (), keys) if azure.credentials_ref else []
-    return StoreAccess(
-        env=(_store_variable(settings), *env),
-        service_account=azure.service_account_name,
+    access = StoreAccess(
+        env=tuple(env),
         labels=_AZURE_IDENTITY if azure.service_account_name else {},
         secrets={azure.credentials_ref.name: ()} if azure.credentials_ref else {},
     )
+    return {"kind": "azure", "bucket": azure.container, "config": config}, access
 
 
 def _volume(volume: VolumeStore) -> StoreAccess:

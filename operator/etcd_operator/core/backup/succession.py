@@ -8,18 +8,9 @@ which the comparison then starts from.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Self
 
-from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.core.backup.key_ages import RANKS, KeyAges
-from etcd_operator.core.backup.lineage import lineage
-from etcd_operator.core.backup.restore_history import (
-    former_cluster_ids,
-    restored_revision,
-    source_cluster_ids,
-    split_history,
-)
-from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
+from etcd_operator.core.backup.restore_history import former_cluster_ids, lineage, restored_revision, source_cluster_ids
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
@@ -43,23 +34,12 @@ class Contents:
     key_ages: KeyAges | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
     is_accepted: bool = False
+    #: etcd reported that the members' data was inconsistent.
+    is_corrupt: bool = False
+    #: A quorum confirmed that no acknowledged write is missing.
+    is_confirmed: bool = True
     #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
     history: frozenset[str] = frozenset()
-
-    @classmethod
-    def of(cls, backup: EtcdBackup) -> Self:
-        cluster_id = backup.status.cluster_id or ""
-        is_accepted = bool(cluster_id) and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id
-        ages = backup.status.key_ages
-        return cls(
-            name=backup.metadata.name,
-            cluster_id=cluster_id,
-            keys=backup.status.keys,
-            revision=backup.status.revision,
-            key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
-            is_accepted=is_accepted,
-            history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
-        )
 
     def continues(self, earlier: "Contents") -> bool:
         """Return whether this backup's data is known to descend from that of the earlier backup."""
@@ -102,6 +82,23 @@ class Succession:
     deficient: frozenset[str] = frozenset()
     #: Names of backups that later comparisons depend on. They must not expire.
     references: frozenset[str] = frozenset()
+
+
+def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
+    """Return the backups up to the one that a restore of the latest backup uses. Both are sorted oldest first.
+
+    That backup is not corrupt. A backup without a quorum is omitted if an earlier one has a higher revision, because
+    its member was behind.
+    """
+    series, max_revisions = list[Contents](), dict[str, int]()
+    for backup in backups:
+        revision, max_revision = backup.revision or 0, max_revisions.get(backup.cluster_id, 0)
+        if backup.is_confirmed or revision >= max_revision:
+            series.append(backup)
+        max_revisions[backup.cluster_id] = max(revision, max_revision)
+    while series and series[-1].is_corrupt:
+        series.pop()
+    return series
 
 
 def compare_backups(backups: Sequence[Contents]) -> Succession:

@@ -22,6 +22,8 @@ STAGING_SUFFIX: Final = ".staging"
 #: kind-specific settings), and the name of the backup in that store.
 STORE_VARIABLE: Final = "BACKUP_STORE"
 NAME_VARIABLE: Final = "BACKUP_NAME"
+#: The login for the store's proxy, as USER:PASSWORD. It has the name of its key in the user's Secret.
+PROXY_CREDENTIALS_VARIABLE: Final = "PROXY_CREDENTIALS"
 #: `ImportOptions` as JSON. If it is set, `NAME_VARIABLE` is the path of a snapshot file.
 IMPORT_VARIABLE: Final = "BACKUP_IMPORT"
 #: An `agent.backup.save.Task` as JSON.
@@ -46,8 +48,10 @@ RELAY_PORT: Final = 8083
 class ErrorCode(StrEnum):
     """Why a helper failed. Controllers act on the code, and never on the message."""
 
+    BACKUP_AMBIGUOUS = "BackupAmbiguous"
     BACKUP_DAMAGED = "BackupDamaged"
     BACKUP_EXISTS = "BackupExists"
+    BACKUP_LOCKED = "BackupLocked"
     BACKUP_NOT_FOUND = "BackupNotFound"
     CHECKSUM_MISSING = "ChecksumMissing"
     DATA_IN_USE = "DataInUse"

@@ -3,9 +3,10 @@
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from typing import Literal
 
-from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
+from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
 from etcd_operator.core.backup.metadata import BackupManifest
 from model.simulator.restores import Backup, Backups
 
@@ -26,7 +27,11 @@ class StoredBackup:
 class ObjectStore:
     """One bucket. It implements the agent's `BackupStore`, and shows each complete backup to the staging pods."""
 
-    def __init__(self, staged: Backups) -> None:
+    def __init__(self, staged: Backups, clock: Callable[[], datetime]) -> None:
+        self._clock = clock
+        self._locks: dict[str, datetime] = {}
+        #: The default retention period of Object Lock, or None if new objects are not locked.
+        self.lock_period: timedelta | None = None
         self._staged = staged
         self._objects: dict[str, bytes] = {}
         #: The content of every snapshot that was taken, by its SHA-256.
@@ -41,6 +46,10 @@ class ObjectStore:
     @property
     def is_up(self) -> bool:
         return not self._is_read_only and not self._staged.unreachable
+
+    @property
+    def has_locks(self) -> bool:
+        return any(until > self._clock() for until in self._locks.values())
 
     def set_state(self, state: StoreState) -> None:
         self._is_read_only = state == "read-only"
@@ -72,6 +81,8 @@ class ObjectStore:
         overwritten = [backup for backup in self.backups.values() if backup.manifest.data_name == name]
         assert not overwritten, f"the snapshot of the complete backup {name} was overwritten"
         self._objects[name] = content
+        if self.lock_period:
+            self._locks[name] = self._clock() + self.lock_period
         if name.endswith(".json"):
             self._complete(BackupManifest.parse(content))
 
@@ -81,18 +92,31 @@ class ObjectStore:
         await self.put(name, content)
         return True
 
-    async def delete(self, name: str) -> None:
+    async def delete(self, *names: str) -> bool:
         self._connect(is_write=True)
-        backup_name = name.removesuffix(".json")
-        if backup_name in self.backups:
-            self.on_delete(self.backups[backup_name])
-            del self.backups[backup_name], self._staged.by_name[backup_name]
-        self._objects.pop(name, None)
+        for name in names:
+            if name in self._objects and (until := await self.locked_until(name)) and until > self._clock():
+                raise ObjectLockedError(f"Object Lock protects {name} until {until:%Y-%m-%d %H:%M} UTC.")
+        for name in names:
+            backup_name = name.removesuffix(".json")
+            if backup_name in self.backups:
+                self.on_delete(self.backups[backup_name])
+                del self.backups[backup_name], self._staged.by_name[backup_name]
+            self._objects.pop(name, None)
+        return True
+
+    async def locked_until(self, name: str) -> datetime | None:
+        self._connect(is_write=False)
+        return self._locks.get(name)
+
+    async def list(self) -> dict[str, datetime]:
+        self._connect(is_write=False)
+        return dict.fromkeys(self._objects, self._clock())
 
     def _complete(self, manifest: BackupManifest) -> None:
         content = self._snapshots[manifest.snapshot_sha256]
         keys = frozenset(entry.removeprefix("put ") for entry in content.entries)
-        backup = StoredBackup(manifest=manifest, keys=keys, serial=list(self._snapshots).index(content.sha256))
+        backup = StoredBackup(manifest=manifest, keys=keys, serial=[*self._snapshots].index(content.sha256))
         assert self.backups.get(manifest.name, backup).serial == backup.serial, f"{manifest.name} was overwritten"
         self.backups[manifest.name] = backup
         self.history.append(backup)

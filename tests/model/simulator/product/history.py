@@ -50,6 +50,7 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "sampled key ages": lambda scene: any(ages and ages.sampled for ages in _key_ages(scene)),
     "unknown key ages": lambda scene: scene.world.jobs.key_reads_time_out and None in _key_ages(scene),
     "a deleted stored backup": lambda scene: len(scene.world.bucket.history) > len(scene.world.bucket.backups),
+    "a locked backup": lambda scene: any("lockedUntil" in raw.get("status", {}) for raw in scene.objects("EtcdBackup")),
     "a completed restore": lambda scene: scene.names("EtcdRestore", "Completed"),
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
     "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
@@ -239,7 +240,8 @@ class History:
         spec = {**self._world.user.specs["EtcdCluster", scene.cluster], "bootstrap": {}, "paused": False}
         spec["hibernation"] = "Disabled"
         if self._world.bucket.backups and scene.chance(0.7):
-            spec["bootstrap"] = {"from": {"location": choose_backup(scene).get("location") or self._newest_backup()}}
+            location = choose_backup(scene).get("location", {})
+            spec["bootstrap"] = {"from": {"location": location if "name" in location else self._newest_backup()}}
             spec["bootstrap"]["decryption"] = {"identityRef": {"name": f"{scene.cluster}-age"}}
         self._note(f"create {scene.cluster} again with {spec['bootstrap']}")
         self._world.user.create("EtcdCluster", scene.cluster, spec)

@@ -1,11 +1,11 @@
-"""A simulated Job controller, and the pods that save and delete backups.
+"""A simulated Job controller, and the pods that use the backup store.
 
-The pods run the agent's real `save` and `remove`. Only etcd's responses and the clock are replaced.
+The pods run the agent's real programs. Only etcd's responses and the clock are replaced.
 """
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
 from types import SimpleNamespace
@@ -13,6 +13,8 @@ from typing import Any, cast
 from unittest.mock import patch
 
 from etcd_operator.agent.backup import save, source
+from etcd_operator.agent.backup.catalog import find_latest
+from etcd_operator.agent.backup.check import check
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
@@ -24,8 +26,9 @@ from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
+from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.applied import live_puts
 from model.simulator.etcd import Etcd
@@ -85,6 +88,26 @@ class Jobs:
         for job in self._store.all("Job"):
             if not is_terminating(job) and not job.get("status", {}).get("conditions"):
                 self._sync(job)
+        for pod in self._store.all("Pod", {PURPOSE_LABEL: Purpose.STORE}):
+            self._run_store_pod(pod)
+
+    def _run_store_pod(self, pod: Manifest) -> None:
+        """Run a pod that has no Job. Its container restarts until it succeeds."""
+        if is_terminating(pod):
+            self._store.remove(pod)
+            return
+        if pod.get("status", {}).get("phase") == "Succeeded":
+            return
+        (container,) = _containers(pod)
+        state: Manifest = {"running": {}}
+        phase = "Running"
+        if not self.hang:
+            report = self._run_agent(container)
+            state = {"terminated": {"exitCode": int("error" in report), "message": json.dumps(report)}}
+            phase = "Running" if "error" in report else "Succeeded"
+        if (status := _pod_status(pod, phase, {container["name"]: state})) != pod.get("status"):
+            pod["status"] = status
+            self._store.touch(pod)
 
     def progress(self, address: str) -> BackupProgress | NoProgress:
         """Answer a request for a pod's progress. A pod that does not hang ends too soon to report any."""
@@ -143,7 +166,13 @@ class Jobs:
     def _run_agent(self, container: Manifest) -> Manifest:
         """Run the container's subcommand, and return its termination message."""
         environment = {item["name"]: item.get("value", "") for item in container["env"]}
-        if container["command"][-1] == "remove":
+        work: Coroutine[Any, Any, dict[str, Any] | None]
+        if "check-store" in container["command"]:
+            needs_deletion = "--needs-deletion" in container["command"]
+            work = check(self._bucket, environment[NAME_VARIABLE], needs_deletion=needs_deletion)
+        elif container["command"][-1] == "find-latest":
+            work = find_latest(self._bucket)
+        elif container["command"][-1] == "remove":
             work = remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])
         else:
             task = save.Task(**json.loads(environment[TASK_VARIABLE]) | {"certificate": ""})
@@ -152,7 +181,7 @@ class Jobs:
         # A Job can finish between two writes of a reconcile, while this thread's event loop is running.
         with patch.multiple(save, find_source=self._find_source, datetime=clock), ThreadPoolExecutor(1) as thread:
             try:
-                return agent_result(thread.submit(asyncio.run, work).result())
+                return agent_result(thread.submit(asyncio.run, work).result() or {})
             except AgentError as error:
                 return agent_error(str(error), retryable=error.retryable, code=error.code)
 

@@ -42,6 +42,24 @@ def _cut_off_source(scene: Scene) -> None:
     scene.world.source.is_reachable = False
 
 
+def _toggle_object_lock(scene: Scene) -> None:
+    bucket = scene.world.bucket
+    bucket.lock_period = None if bucket.lock_period else timedelta(hours=scene.random.choice([1, 48]))
+
+
+def _change_store_settings(scene: Scene) -> None:
+    """Change how the same bucket is reached. None removes a field."""
+    choices: dict[str, list[str | None]] = {
+        "proxyURL": [None, "http://proxy:3128"],
+        "checksum": [None, "SHA256", "None"],
+        "storageClass": [None, "STANDARD_IA"],
+        "serverSideEncryption": [None, "AES256", "aws:kms"],
+    }
+    settings = {field: scene.random.choice(values) for field, values in choices.items()}
+    settings["kmsKeyID"] = "alias/etcd" if settings["serverSideEncryption"] == "aws:kms" else None
+    scene.world.user.edit("EtcdBackupSchedule", f"{scene.cluster}-auto", store={"s3": settings})
+
+
 def _toggle_key_read_timeouts(scene: Scene) -> None:
     scene.world.jobs.key_reads_time_out = not scene.world.jobs.key_reads_time_out
 
@@ -157,6 +175,8 @@ MISHAPS: dict[str, Action] = {
     "API server rollouts hang": _hang_rollouts,
     "the store is read-only": lambda scene: scene.world.bucket.set_state("read-only"),
     "the store is unreachable": lambda scene: scene.world.bucket.set_state("unreachable"),
+    "the store starts or stops locking objects": _toggle_object_lock,
+    "a schedule's store settings change": _change_store_settings,
     "the source is unreachable": _cut_off_source,
     "days pass": lambda scene: scene.world.run(4, seconds=86400),
     "the cluster is paused": lambda scene: scene.edit(paused=True),

@@ -178,6 +178,8 @@ def choose_backup(scene: Scene) -> Manifest:
     sources: list[Manifest] = [{"backupRef": {"name": name}} for name in scene.names("EtcdBackup")]
     sources += [{"scheduleRef": {"name": name}} for name in scene.names("EtcdBackupSchedule")] * 2
     sources += [{"location": {"store": STORE, "name": name}} for name in list(scene.world.bucket.backups)[:2]]
+    if scene.world.bucket.backups:
+        sources.append({"location": {"store": STORE, "latest": True}})
     return scene.random.choice(sources or [{"backupRef": {"name": f"{scene.cluster}-typo"}}])
 
 

@@ -61,6 +61,7 @@ def _obstacles(world: ProductWorld) -> Iterator[str]:
         "DNS": etcd.is_dns_down,
         "quota": kubernetes.max_claims is not None,
         "store": not world.bucket.is_up,
+        "Object Lock": world.bucket.has_locks,
         "no progress": world.jobs.hang,
         "source": not world.source.is_reachable,
         "CertificateRequest": not all(issuer.is_up for issuer in world.issuers.values()),

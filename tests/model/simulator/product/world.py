@@ -69,7 +69,7 @@ class ProductWorld:
         self.store.on_gone = self._release_volume
         self.etcd = Etcd()
         self.kubernetes = Controllers(self.store, self.etcd, self._clock)
-        self.bucket = ObjectStore(self.kubernetes.backups)
+        self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
         self.jobs = Jobs(self.store, self.etcd, self.bucket)
         self.source = Source(version="3.6.16", values=["/source/0"])
         self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)

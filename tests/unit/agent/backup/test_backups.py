@@ -33,8 +33,11 @@ from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.store.backends import Folder, _create_obstore, open_store
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.bucket import _create_obstore
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, translate_store_errors
+from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.settings import BucketSettings
 from etcd_operator.agent.store.stream import Packer
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -210,10 +213,10 @@ async def test_failed_or_missing_backup_is_not_fetched(tmp_path: Path) -> None:
 
 async def test_backup_is_deleted_only_with_matching_uid(tmp_path: Path) -> None:
     store, _ = await store_backup(tmp_path)
-    assert await remove(store, "nightly", backup="another") == {"deleted": False}
+    assert await remove(store, "nightly", backup="another") == {"deleted": False, "freed": True}
     assert len(files(tmp_path)) == 2
-    assert await remove(store, "nightly", backup="uid") == {"deleted": True}
-    assert await remove(store, "nightly", backup="uid") == {"deleted": True}
+    assert await remove(store, "nightly", backup="uid") == {"deleted": True, "freed": True}
+    assert await remove(store, "nightly", backup="uid") == {"deleted": True, "freed": True}
     assert not files(tmp_path)
 
 
@@ -274,13 +277,13 @@ def test_store_errors_are_translated() -> None:
             r"No such key \(InvalidKey\)",
         ),
         (GenericError("<Code>ServerBusy</Code><Message>Busy.\nRequestId:0a1d</Message>"), r"Busy \(ServerBusy\)\.$"),
-        (PermissionDeniedError("<Message>Server failed to authenticate the request."), "^Azure rejected"),
-        (FileNotFoundError("... <Code>NoSuchBucket</Code> ..."), "The bucket does not exist"),
+        (PermissionDeniedError("<Message>Server failed to authenticate the request."), "Check the Azure credentials"),
+        (FileNotFoundError("... <Code>NoSuchBucket</Code> ..."), "Create the bucket"),
         (OSError(errno.ENOSPC, "No space left on device"), "The volume is full"),
         (GenericError("Generic S3 error:  something\nnew\n\nDebug source: ..."), "Generic S3 error: something new"),
     ]
     for error, expected_text in cases:
-        with pytest.raises(StoreError, match=expected_text) as raised, translate_store_errors("etcd/nightly"):
+        with pytest.raises(StoreError, match=expected_text) as raised, translate_store_errors("read", "etcd/nightly"):
             raise error
         assert not isinstance(raised.value, ObjectNotFoundError)
 
@@ -288,22 +291,23 @@ def test_store_errors_are_translated() -> None:
 @pytest.mark.parametrize(
     ("code", "expected_text"),
     [
-        ("InvalidAccessKeyId", "The access key is unknown (InvalidAccessKeyId). Correct AWS_ACCESS_KEY_ID."),
+        ("InvalidAccessKeyId", "Correct AWS_ACCESS_KEY_ID."),
         (
             "SignatureDoesNotMatch",
-            "The secret key is wrong (SignatureDoesNotMatch). Correct AWS_SECRET_ACCESS_KEY.",
+            "Correct AWS_SECRET_ACCESS_KEY.",
         ),
-        ("InvalidToken", "The session token is invalid (InvalidToken). Correct AWS_SESSION_TOKEN."),
+        ("InvalidToken", "Correct AWS_SESSION_TOKEN."),
         (
             "ExpiredToken",
-            "The credentials have expired (ExpiredToken). Renew AWS_SESSION_TOKEN and its keys.",
+            "Renew AWS_SESSION_TOKEN and its keys.",
         ),
-        ("AccessDenied", "The store denied access (AccessDenied). Check the permissions of the credentials."),
+        ("AccessDenied", "Check the permissions of the credentials, and the bucket policy."),
     ],
 )
 def test_credential_errors_include_remediation(code: str, expected_text: str) -> None:
     answer = f"Client error with status 403 Forbidden: <Error><Code>{code}</Code><Message>No.</Message></Error>"
-    with pytest.raises(StoreError, match=f"^{re.escape(expected_text)}$"), translate_store_errors("etcd/nightly"):
+    message = f"Cannot read etcd/nightly: No ({code}). {expected_text}"
+    with pytest.raises(StoreError, match=f"^{re.escape(message)}$"), translate_store_errors("read", "etcd/nightly"):
         raise PermissionDeniedError(answer)
 
 
@@ -323,7 +327,7 @@ def test_s3_url_respects_region_and_path_style(
         monkeypatch.setenv(key, "k")
     store = Store.model_validate({"s3": {"bucket": "etcd", "region": "eu-central-1", **expected}})
     environment = {item["name"]: item["value"] for item in store_access(store, "nightly").env}
-    created = _create_obstore(json.loads(environment[STORE_VARIABLE]))
+    created = _create_obstore(BucketSettings(**json.loads(environment[STORE_VARIABLE])), has_checksum=False)
     url, _, query = obstore.sign(created, "GET", "a", timedelta(minutes=1)).partition("?")
     assert url == address
     assert "%2Feu-central-1%2Fs3%2F" in query
@@ -331,7 +335,7 @@ def test_s3_url_respects_region_and_path_style(
 
 def test_malformed_credentials_are_retryable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AZURE_STORAGE_ACCOUNT_KEY", "no key at all")
-    config = {"kind": "azure", "bucket": "b", "prefix": "", "config": {"account_name": "a"}}
+    config = {"kind": "azure", "bucket": "b", "prefix": "", "url": "", "config": {"account_name": "a"}}
     with pytest.raises(StoreError, match="Invalid Access Key") as failed:
         open_store({STORE_VARIABLE: json.dumps(config)})
     assert failed.value.retryable

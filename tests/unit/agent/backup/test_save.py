@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from obstore.store import LocalStore, MemoryStore
@@ -19,7 +19,8 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore import stage
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.store.backends import Bucket
+from etcd_operator.agent.store.bucket import Bucket
+from etcd_operator.agent.store.settings import BucketSettings
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
@@ -67,6 +68,12 @@ def sources(monkeypatch: pytest.MonkeyPatch) -> Sources:
     return found
 
 
+def bucket_on(backend: MemoryStore | LocalStore, prefix: str) -> Bucket:
+    """Return a bucket that uses one of obstore's local stores."""
+    with patch("etcd_operator.agent.store.bucket._create_obstore", return_value=backend):
+        return Bucket(BucketSettings(kind="local", bucket="etcd", prefix=prefix, url=prefix, config={}))
+
+
 def begin(store: Bucket, cluster: str, *, uid: str = "", verify: str = "Checksum") -> asyncio.Task[dict[str, Any]]:
     task = Task(name="daily", backup_uid=uid or f"uid-{cluster}", cluster="a", cluster_id=cluster, verify=verify)
     return asyncio.create_task(save(task, store, EtcdClient(), Progress()))
@@ -76,7 +83,7 @@ def begin(store: Bucket, cluster: str, *, uid: str = "", verify: str = "Checksum
 async def test_complete_backup_survives_concurrent_save_with_same_name(
     tmp_path: Path, sources: Sources, verify: str
 ) -> None:
-    store = Bucket(MemoryStore(), "tenant-a/")
+    store = bucket_on(MemoryStore(), "tenant-a/")
     late, first = begin(store, "two", verify=verify), begin(store, "one", verify=verify)
     await asyncio.gather(*(item.wait() for item in sources.begun.values()))
     sources.may_end["one"].set()
@@ -91,7 +98,7 @@ async def test_complete_backup_survives_concurrent_save_with_same_name(
 
 
 async def test_deleting_failed_backup_spares_concurrent_save_with_same_name(tmp_path: Path, sources: Sources) -> None:
-    store = Bucket(MemoryStore(), "tenant-a/")
+    store = bucket_on(MemoryStore(), "tenant-a/")
     running = begin(store, "one", verify="None")
     sources.may_end["one"].set()
     create = store.create
@@ -106,7 +113,7 @@ async def test_deleting_failed_backup_spares_concurrent_save_with_same_name(tmp_
 
 
 async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypatch: pytest.MonkeyPatch) -> None:
-    store, progress, phases = Bucket(MemoryStore(), ""), Progress(), list[str]()
+    store, progress, phases = bucket_on(MemoryStore(), ""), Progress(), list[str]()
     get, find = store.get, sources.find
 
     async def answers(name: str) -> bytes | None:
@@ -127,13 +134,13 @@ async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypat
 
 async def test_deleting_missing_object_succeeds(tmp_path: Path) -> None:
     """LocalStore raises an error for a missing object, like GCS and Azure. S3 does not."""
-    bucket = Bucket(LocalStore(tmp_path), "")
-    assert await remove(bucket, "nightly", backup="uid") == {"deleted": True}
+    bucket = bucket_on(LocalStore(tmp_path), "")
+    assert await remove(bucket, "nightly", backup="uid") == {"deleted": True, "freed": True}
 
 
 async def test_duplicate_runs_leave_matching_data_and_manifest(tmp_path: Path, sources: Sources) -> None:
     """A pod on a partitioned node keeps running after Kubernetes starts its replacement."""
-    store = Bucket(MemoryStore(), "tenant-a/")
+    store = bucket_on(MemoryStore(), "tenant-a/")
     cut_off, other = begin(store, "two", uid="uid"), begin(store, "one", uid="uid")
     await asyncio.gather(*(item.wait() for item in sources.begun.values()))
     for cluster, run in (("one", other), ("two", cut_off)):
@@ -143,7 +150,7 @@ async def test_duplicate_runs_leave_matching_data_and_manifest(tmp_path: Path, s
 
 
 async def test_failed_readback_writes_no_manifest(sources: Sources) -> None:
-    store = Bucket(MemoryStore(), "tenant-a/")
+    store = bucket_on(MemoryStore(), "tenant-a/")
     write = store.write
 
     async def write_corrupted(name: str, content: AsyncIterator[bytes]) -> None:
@@ -164,7 +171,7 @@ ORIGINAL = Task(name="daily", backup_uid="uid-one", namespace="home", cluster="a
 
 
 async def store_with_backup(sources: Sources) -> Bucket:
-    store = Bucket(MemoryStore(), "")
+    store = bucket_on(MemoryStore(), "")
     sources.may_end["one"].set()
     await save(ORIGINAL, store, EtcdClient(), Progress())
     return store
@@ -174,7 +181,7 @@ async def store_with_backup(sources: Sources) -> Bucket:
     "task",
     [
         replace(ORIGINAL, backup_uid="new"),
-        replace(ORIGINAL, backup_uid="new", cluster_id="two", former_cluster_ids=["one"]),
+        replace(ORIGINAL, backup_uid="new", cluster_id="two", history=["one/replaced"]),
         replace(ORIGINAL, cluster_id="", lookup_only=True),
     ],
 )
@@ -211,7 +218,7 @@ async def test_retry_of_a_backup_that_must_be_new_finds_its_own_snapshot(sources
 
 async def test_lookup_does_not_replace_a_missing_backup_with_a_new_snapshot() -> None:
     with pytest.raises(AgentError, match="backup daily does not exist"):
-        await save(replace(ORIGINAL, lookup_only=True), Bucket(MemoryStore(), ""), EtcdClient(), Progress())
+        await save(replace(ORIGINAL, lookup_only=True), bucket_on(MemoryStore(), ""), EtcdClient(), Progress())
 
 
 @pytest.mark.parametrize(("max_revision", "downloaded"), [(6, False), (7, True)])
@@ -228,7 +235,7 @@ async def test_backup_above_the_expected_revision_is_reported_without_a_download
 async def test_save_is_retried_if_a_conflicting_manifest_cannot_be_found(
     sources: Sources, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store = Bucket(MemoryStore(), "tenant-a/")
+    store = bucket_on(MemoryStore(), "tenant-a/")
     monkeypatch.setattr(store, "create", AsyncMock(return_value=False))
     sources.may_end["one"].set()
     with pytest.raises(AgentError, match="created and then deleted") as raised:

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcd_operator.agent.store.backends import Folder
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.folder import Folder
 
 
 def files_in(folder: Path) -> dict[str, bytes]:

@@ -17,9 +17,9 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore import fetch as fetching
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.store.backends import Folder
 from etcd_operator.agent.store.encryption import Cipher, CipherError, encryptor
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.folder import Folder
 from etcd_operator.api.encryption import MAX_RECIPIENTS
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.encryption import MAX_IDENTITIES

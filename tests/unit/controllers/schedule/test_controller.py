@@ -6,10 +6,13 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.limits import POD_TEMPLATE_LIMIT
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.controllers.schedule import controller
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.core.budget import Budget
 from etcd_operator.core.kube.names import BACKUP_ID, STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.runtime.clock import Clock
@@ -48,7 +51,14 @@ class World(Api):
         """Reconcile once at the given time. None leaves the clock unchanged."""
         self.at = at or self.at
         self.now = f"{self.at:%Y-%m-%dT%H:%M:%SZ}"
+        self._pass_store_check()
         return asyncio.run(self.controller.reconcile(KEY, changed=True))
+
+    def _pass_store_check(self) -> None:
+        """Record that the store works. The simulator's tests cover the test of the store."""
+        if raw := self.objects.get((KEY.kind, KEY.namespace, KEY.name)):
+            task = store_check_task(EtcdBackupSchedule.model_validate(raw), EtcdClusterSpec())
+            raw["status"] = {**raw.get("status", {}), "checkedStore": task.id}
 
     def finish(self, state: str = "Completed", **status: Any) -> None:
         """Finish all running backups with the given status."""

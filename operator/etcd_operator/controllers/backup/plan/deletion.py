@@ -42,12 +42,19 @@ _STORED_BACKUP_KEPT = Event(
     "If the backup is not needed, delete it from the store yourself. To let other recreated EtcdBackups "
     f"delete their data, first set their annotation {OWNS_STORED_BACKUP} to their own UID.",
 )
+_VERSIONS_KEPT = Event(
+    type="Warning",
+    reason="StoredBackupKept",
+    message="The backup was deleted, but the bucket keeps its objects as noncurrent versions. To free their space, "
+    "allow s3:DeleteObjectVersion, or add a lifecycle rule that expires noncurrent versions.",
+)
 
 
 def plan_deletion(observed: Observation) -> Plan:
     """Return the next steps of the deletion. A plan without `requeue_after` ends it."""
     if STORED_BACKUP_FINALIZER not in observed.backup.metadata.finalizers or observed.has_succeeded:
-        return Plan(steps=remove_finalizer(observed))
+        keeps_versions = (observed.result or {}).get("freed") is False
+        return Plan(steps=remove_finalizer(observed, _VERSIONS_KEPT if keeps_versions else None))
     if observed.backup.spec.deletion_policy == "Retain":
         # The garbage collector does not stop the Job if the user orphaned it.
         return Plan(steps=(*delete_job(observed.job), *remove_finalizer(observed)))

@@ -6,10 +6,9 @@ Each Job has its own NetworkPolicy, because a stored backup can be looked up or 
 from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
+from etcd_operator.core.backup.store_pod import has_extra_containers
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
-from etcd_operator.core.helper.settings import HELPER_CONTAINER
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, selector_labels
 from etcd_operator.core.kube.network_policy import (
     allow_dns,
@@ -63,9 +62,7 @@ def _leaves_egress_to_namespace(observed: Observation) -> bool:
     backup, cluster = observed.backup, observed.cluster
     if backup.spec.store.volume or (cluster and cluster.spec.access.backups_to):
         return False
-    pod = (backup.spec.helpers if cluster else job_settings(backup, None)).pod_template.spec
-    containers = {container["name"] for container in keyed_items(pod.get("containers"), "name")}
-    return bool(containers - {HELPER_CONTAINER} or pod.get("initContainers"))
+    return has_extra_containers(backup.spec.helpers if cluster else job_settings(backup, None))
 
 
 def apply_policy(observed: Observation, job: Manifest) -> tuple[Step, ...]:

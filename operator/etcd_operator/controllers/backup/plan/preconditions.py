@@ -7,9 +7,8 @@ from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
-from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.helper.settings import helper_problems
 from etcd_operator.core.helper.status import describe_start_problem, helper_status
 from etcd_operator.core.kube.names import BACKUP_ID
 from etcd_operator.core.problem import Problem, sentences
@@ -87,7 +86,7 @@ def check_claim(observed: Observation) -> Problem | None:
 
 def check_settings(observed: Observation) -> Problem | None:
     """Require a usable `spec.podTemplate`."""
-    problems = helper_problems(observed.backup.spec.helpers, "spec")
+    problems = backup_settings_problems(observed.backup.spec.helpers, observed.backup.spec.store)
     return Problem(reason=BackupReason.INVALID_SPEC, message=sentences(*problems)) if problems else None
 
 

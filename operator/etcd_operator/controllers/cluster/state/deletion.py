@@ -9,8 +9,7 @@ from datetime import datetime
 from etcd_operator.controllers.cluster.state.ownership import belongs_to_cluster
 from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_REMOVED, old_data
 from etcd_operator.core.apiserver.served_data import ServedData
-from etcd_operator.core.backup.lineage import lineage
-from etcd_operator.core.backup.restore_history import former_cluster_ids
+from etcd_operator.core.backup.restore_history import former_cluster_ids, lineage
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import KubeObject
 

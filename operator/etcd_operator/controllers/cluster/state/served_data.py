@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.state.observation import ApiServerUse, Ob
 from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
 from etcd_operator.core.apiserver.served_data import ServedData, describe_consent
-from etcd_operator.core.backup.lineage import lineage
+from etcd_operator.core.backup.restore_history import lineage
 from etcd_operator.core.kube.names import Names
 from etcd_operator.core.kube.views import Pod, Workload
 from etcd_operator.core.problem import list_names, sentences

@@ -31,7 +31,7 @@ from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_
 from etcd_operator.core.kube.conditions import Event, find_condition
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Create, Plan, update_metadata
+from etcd_operator.core.steps import Create, Plan, Step, update_metadata
 
 #: A cluster counts as down after clients have been unable to write for this long.
 CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
@@ -57,7 +57,13 @@ def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
     plan = _plan_end(observed) if observed.has_ended else _apply_rules(observed)
     # The backup is marked first, because a restore is not evaluated again after it reports its failure.
-    return replace(plan, steps=(*mark_damaged_backup(observed), *plan.steps))
+    return replace(plan, steps=(*mark_damaged_backup(observed), *_end_search(observed), *plan.steps))
+
+
+def _end_search(observed: Observation) -> tuple[Step, ...]:
+    """Delete the pod that looked for the latest backup, once the status has recorded its result."""
+    is_over = observed.has_ended or observed.restore.status.source is not None
+    return observed.search.cleanup_steps() if observed.search and is_over else ()
 
 
 def _apply_rules(observed: Observation) -> Plan:
@@ -197,7 +203,9 @@ def _report_progress(observed: Observation) -> Outcome:
 
 
 def _check_source(observed: Observation) -> Outcome:
-    return observed.source if isinstance(observed.source, Problem) else None
+    if not isinstance(observed.source, Problem):
+        return None
+    return Plan(steps=observed.search.steps() if observed.search else (), problem=observed.source)
 
 
 def _wait_for_resume(observed: Observation) -> Outcome:

@@ -14,7 +14,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord
 from etcd_operator.core.backup.identity import is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
-from etcd_operator.core.backup.succession import Contents
+from etcd_operator.core.backup.restorable import contents_of
 from etcd_operator.core.kube.names import GROUP, REPLACES_ANNOTATION, Manifest
 
 _TIME_FORMAT = "%Y%m%d-%H%M"
@@ -83,11 +83,13 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         cluster_id=status.cluster_id or "",
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
-        contents=Contents.of(etcd_backup),
+        stored_bytes=status.stored_bytes or 0,
+        contents=contents_of(etcd_backup),
         replaces=frozenset(filter(None, replaces)),
         deletion_policy=etcd_backup.spec.deletion_policy,
         finalizers=metadata.finalizers,
         message=status.message or "",
+        locked_until=status.locked_until,
     )
 
 

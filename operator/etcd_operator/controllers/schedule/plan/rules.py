@@ -1,13 +1,12 @@
 """Chooses the steps of an EtcdBackupSchedule: the backup to create, and the backups to delete."""
 
-from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.backups import build_backup
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
-from etcd_operator.core.helper.settings import helper_problems
+from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER
 from etcd_operator.core.problem import sentences
@@ -23,7 +22,7 @@ def validated_timetable(schedule: EtcdBackupSchedule) -> Timetable:
     spec = schedule.spec
     if spec.encryption and (message := describe_invalid_recipient(spec.encryption.recipients)):
         raise InvalidScheduleError(message)
-    if problems := helper_problems(HelperSpec(resources=spec.resources, pod_template=spec.pod_template), "spec"):
+    if problems := backup_settings_problems(spec.helpers, spec.store):
         raise InvalidScheduleError(sentences(*problems))
     return Timetable(spec.schedule, spec.time_zone)
 
@@ -45,9 +44,21 @@ def plan_run(observed: Observation, timetable: Timetable) -> Plan:
 
 
 def obsolete_backups(observed: Observation, timetable: Timetable) -> list[BackupRecord]:
-    """Return the replaced and expired backups. A restore may still use them."""
-    expired = expired_backups(observed.backups, observed.schedule.spec.retention, timetable, observed.succession)
-    return [record for record in (*observed.replaced_backups, *expired) if not record.terminating]
+    """Return the replaced and expired backups that the store does not lock. A restore may still use them."""
+    obsolete = (*observed.replaced_backups, *_expired_backups(observed, timetable))
+    return [record for record in obsolete if not record.terminating and not record.is_locked(observed.at)]
+
+
+def locked_backups(observed: Observation, timetable: Timetable) -> list[BackupRecord]:
+    """Return the expired backups that stay because the store locks them. They remain restorable until then."""
+    if not any(record.is_locked(observed.at) for record in observed.backups):
+        return []
+    expired = _expired_backups(observed, timetable)
+    return [record for record in expired if not record.terminating and record.is_locked(observed.at)]
+
+
+def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[BackupRecord, ...]:
+    return expired_backups(observed.backups, observed.schedule.spec.retention, timetable, observed.succession)
 
 
 def delete_backup(record: BackupRecord) -> tuple[Step, ...]:

@@ -120,9 +120,10 @@ def next_run_time(observed: Observation, timetable: Timetable) -> datetime | Non
 
 
 def requeue_delay(observed: Observation, timetable: Timetable) -> float | None:
-    """Return the seconds until the next run starts or the last backup becomes too old. None if neither is ahead."""
+    """Return the seconds until the next run starts, the last backup becomes too old or a lock ends, or None."""
     run_time, stale_at = next_run_time(observed, timetable), too_old_at(observed, timetable)
-    times = (run_time and run_time + observed.jitter, stale_at, catch_up_deadline(observed))
+    unlock_times = (backup.locked_until + MAX_CLOCK_SKEW for backup in observed.backups if backup.locked_until)
+    times = (run_time and run_time + observed.jitter, stale_at, catch_up_deadline(observed), *unlock_times)
     deadlines = [time for time in times if time is not None and time > observed.at]
     # Add a margin so that the deadline has passed when the reconcile runs.
     return (min(deadlines) - observed.at).total_seconds() + 0.01 if deadlines else None

@@ -7,6 +7,7 @@ from zlib import crc32
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
 from etcd_operator.core.kube.names import Manifest
 
@@ -31,9 +32,11 @@ class BackupRecord:
         untested: The requested test restore did not run.
         revision: The etcd revision of the snapshot, or 0 until it is stored.
         snapshot_bytes: Uncompressed size.
+        stored_bytes: Size in the store.
         contents: What decides whether this backup supersedes the earlier ones.
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
+        locked_until: The store refuses to delete the backup before this time.
     """
 
     name: str
@@ -54,13 +57,19 @@ class BackupRecord:
     cluster_id: str = ""
     revision: int = 0
     snapshot_bytes: int = 0
+    stored_bytes: int = 0
     contents: Contents
     replaces: frozenset[str] = frozenset()
     deletion_policy: Literal["Retain", "Delete"] = "Retain"
     finalizers: tuple[str, ...] = ()
     message: str = ""
+    locked_until: datetime | None = None
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
+
+    def is_locked(self, at: datetime) -> bool:
+        """Return whether the store's lock lasts until that time. Its clock may be behind, so this adds a margin."""
+        return self.locked_until is not None and at < self.locked_until + MAX_CLOCK_SKEW
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -74,6 +83,8 @@ class Observation:
     backups: tuple[BackupRecord, ...] = ()
     #: The status of the EtcdCluster. It is empty if the cluster does not exist.
     cluster: EtcdClusterStatus = field(default_factory=EtcdClusterStatus)
+    #: The test of the store. None if the status records its success and its pod is gone.
+    store_check: StoreRun | None = None
 
     @property
     def is_suspended(self) -> bool:

@@ -1,0 +1,39 @@
+"""Test that backups can be written to a store, read from it and deleted."""
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.errors import ChecksumRejectedError, ObjectLockedError, StoreError
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.core.helper.protocol import NAME_VARIABLE
+
+_CONTENT = b"An EtcdBackupSchedule wrote this file to test its store. You can delete it.\n"
+
+
+async def check(store: BackupStore, name: str, *, needs_deletion: bool) -> None:
+    """Send the requests of a backup and its deletion for two small files. Raises `StoreError`.
+
+    Args:
+        needs_deletion: Whether it is an error if the store refuses the deletion, other than because of a lock.
+    """
+    if await store.get(name) is None:  # An earlier attempt may have left the file, and a lock would forbid a rewrite.
+        try:
+            await store.write(name, _content())
+        except ChecksumRejectedError:
+            await store.write(name, _content())
+    if await store.get(name) != _CONTENT:
+        raise StoreError(f"The store did not return the content that was written to {name}.")
+    await store.create(f"{name}.once", _CONTENT)  # A manifest is written with this conditional request.
+    with suppress(ObjectLockedError if needs_deletion else StoreError):
+        await store.delete(name, f"{name}.once")
+
+
+async def _content() -> AsyncIterator[bytes]:
+    yield _CONTENT
+
+
+async def main(*, needs_deletion: bool) -> None:
+    """Test the store that the environment names."""
+    await check(open_store(os.environ), os.environ[NAME_VARIABLE], needs_deletion=needs_deletion)

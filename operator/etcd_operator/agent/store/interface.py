@@ -1,0 +1,57 @@
+"""The interface of backup stores in object storage and on volumes. An object is visible only when it is complete."""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from datetime import datetime
+from typing import Protocol
+
+READ_CHUNK_BYTES = 4 * 1024 * 1024
+#: Size limit for objects that `get` reads into memory.
+MAX_SMALL_OBJECT_BYTES = 1024 * 1024
+
+
+class Readable(Protocol):
+    """Read access to backups. Every method can raise `StoreError`."""
+
+    def read(self, name: str) -> AsyncGenerator[bytes, None]:
+        """Yield the object's content in order."""
+        ...
+
+    async def get(self, name: str) -> bytes | None:
+        """Return a small object, or None if it does not exist."""
+        ...
+
+
+class BackupStore(Readable, Protocol):
+    """Read and write access to backups. Every method can raise `StoreError`."""
+
+    async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
+        """Write an object of any size. It atomically replaces an existing object.
+
+        Raises:
+            ChecksumRejectedError: The content was consumed. Another call with new content may succeed.
+        """
+        ...
+
+    async def put(self, name: str, content: bytes) -> None:
+        """Write a small object."""
+        ...
+
+    async def create(self, name: str, content: bytes) -> bool:
+        """Write a small object unless it exists. Return whether it was written."""
+        ...
+
+    async def delete(self, *names: str) -> bool:
+        """Delete the objects that exist, in order. Return False if S3 is known to keep them as earlier versions.
+
+        Raises:
+            ObjectLockedError: The store protects an object. If S3 reports the lock in advance, nothing was deleted.
+        """
+        ...
+
+    async def locked_until(self, name: str) -> datetime | None:
+        """Return the end of an object's retention period, or None if it has none or the store does not report it."""
+        ...
+
+    async def list(self) -> dict[str, datetime]:
+        """Return the modification time of each object by name. Objects in subdirectories are omitted."""
+        ...

@@ -1,0 +1,64 @@
+"""Tests a new or changed store at once, so that a mistake does not stay hidden until the next run.
+
+No backup waits for the result. The pod writes, reads and deletes a small file, and repeats that until it succeeds.
+"""
+
+from dataclasses import replace
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.controllers.schedule.state.observation import Observation
+from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreTask, has_extra_containers, store_pod_name
+from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.settings import helper_settings, layer_settings
+from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Plan
+
+
+def store_check_task(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> StoreTask:
+    """Describe the test. Its pod has the same settings and network access as those of the schedule's backups."""
+    spec = schedule.spec
+    # Otherwise, anyone who can create a schedule could add a container that escapes the namespace's egress rules.
+    gets_policy = bool(cluster.access.backups_to) or not has_extra_containers(spec.helpers)
+    return StoreTask(
+        name=store_pod_name(schedule),
+        store=spec.store,
+        arguments=("check-store", "--needs-deletion") if spec.retention else ("check-store",),
+        settings=layer_settings(helper_settings(cluster), spec.helpers),
+        access=cluster.access if gets_policy else None,
+    )
+
+
+def checked_store(observed: Observation) -> str | None:
+    """Return the value of `status.checkedStore`."""
+    check = observed.store_check
+    if check and isinstance(check.result, Succeeded):
+        return check.task.id
+    return observed.schedule.status.checked_store
+
+
+def plan_store_check(observed: Observation) -> Plan:
+    """Run the test, or delete its pod after the status has recorded the success."""
+    check = observed.store_check
+    if check is None:
+        return Plan()
+    if observed.schedule.spec.suspend or observed.schedule.status.checked_store == check.task.id:
+        return Plan(steps=check.cleanup_steps())
+    if isinstance(check.result, Succeeded):
+        return Plan()
+    problem = Problem(reason=ScheduleReason.CHECKING_STORE, message="Testing the store.", transient=True)
+    if any(backup.stalled for backup in observed.running_backups):
+        # The test's pod may hold the quota or the volume that the backup waits for.
+        return Plan(steps=check.cleanup_steps(), problem=problem)
+    if cause := check.describe_problem(observed.at):
+        problem = failed_check(cause)
+    # After a failed attempt, a watch reports the next one.
+    delay = None if check.result else STORE_POD_POLL_SECONDS
+    return Plan(steps=check.steps(), problem=replace(problem, requeue_after=delay))
+
+
+def failed_check(cause: str) -> Problem:
+    """Return the problem for a test that has failed or cannot run."""
+    message = sentences("The store has not passed its test.", cause, "The test repeats until it succeeds.")
+    return Problem(reason=ScheduleReason.STORE_NOT_READY, message=message)

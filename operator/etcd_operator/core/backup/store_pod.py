@@ -1,0 +1,188 @@
+"""Builds and follows the pods that need only a backup store, such as one that tests it or lists its backups."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from etcd_operator.api.cluster.access import AccessSpec
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.resource import CustomResource
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
+from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
+from etcd_operator.core.helper.protocol import Failed, Succeeded
+from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
+from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.merge import keyed_items
+from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, policy_spec
+from etcd_operator.core.kube.pod_security import restricted_pod
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.kube.warning_events import WarningEvent
+from etcd_operator.core.steps import ApplyPolicy, Create, Delete, Step
+
+STORE_CONTAINER = "store"
+#: The seconds between reconciles while a pod has no result. No watch reports the Events that explain a delay.
+STORE_POD_POLL_SECONDS = 15.0
+#: Ends a pod that hangs, for example on a volume. A controller then creates another.
+_DEADLINE_SECONDS = 1800
+
+
+def store_container(access: StoreAccess, image: str, name: str, *arguments: str) -> Manifest:
+    """Build a container that runs the agent with access to a store."""
+    # CPU time is shared in proportion to requests, so a small request favors etcd members on a busy node.
+    requests = {"cpu": "10m", "memory": "96Mi"}
+    resources = {"requests": requests, "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"}}
+    mounts = list(access.mounts)
+    return agent_container(name, image, arguments, env=list(access.env), resources=resources, volumeMounts=mounts)
+
+
+def has_extra_containers(settings: HelperSpec) -> bool:
+    """Return whether the settings add containers, which would share the network access of a helper pod."""
+    pod = settings.pod_template.spec
+    containers = {container["name"] for container in keyed_items(pod.get("containers"), "name")}
+    return bool(containers - {HELPER_CONTAINER} or pod.get("initContainers"))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoreTask:
+    """A run of the agent against a store.
+
+    Attributes:
+        name: The name of the pod and of its NetworkPolicy.
+        arguments: The agent's subcommand and its flags.
+        access: That of the EtcdCluster. None leaves the pod without a NetworkPolicy.
+    """
+
+    name: str
+    store: Store
+    arguments: Sequence[str]
+    settings: HelperSpec
+    access: AccessSpec | None
+
+    @property
+    def id(self) -> str:
+        """A digest of what the result depends on."""
+        store = self.store.model_dump(mode="json", exclude_defaults=True)
+        return digest({"name": self.name, "store": store, "arguments": self.arguments})
+
+    @property
+    def settings_digest(self) -> str:
+        """A digest of what else shapes the pod and its NetworkPolicy."""
+        access = self.access.model_dump(mode="json") if self.access else None
+        return digest({"settings": self.settings.model_dump(mode="json"), "access": access})
+
+    def build_pod(self, image: str, metadata: Manifest, **spec: object) -> Manifest:
+        """Build the pod. `metadata` and `spec` are further fields."""
+        access = store_access(self.store, f"store-check-{self.id}")
+        labels = {**access.labels, STORE_POD_LABEL: self.name}
+        annotations = {**metadata.get("annotations", {}), SETTINGS_DIGEST: self.settings_digest}
+        pod = helper_pod(
+            Purpose.STORE,
+            self.id,
+            metadata={**metadata, "name": self.name, "labels": labels, "annotations": annotations},
+            spec={
+                "terminationGracePeriodSeconds": 1,
+                "securityContext": restricted_pod(AGENT_USER),
+                "volumes": list(access.volumes),
+                **spec,
+            },
+            containers=[store_container(access, image, STORE_CONTAINER, *self.arguments)],
+        )
+        pod = apply_settings(pod, self.settings)
+        if access.service_account:
+            pod["spec"]["serviceAccountName"] = access.service_account
+        return pod
+
+    def build_policy(self, metadata: Manifest) -> Manifest | None:
+        """Build the NetworkPolicy that lets the pod reach the store, or return None if it gets none."""
+        if self.store.volume or self.access is None or self.access.network_policy == "Disabled":
+            return None
+        labels = {**self.settings.pod_template.metadata.get("labels", {}), **purpose_labels(Purpose.STORE)}
+        selector = {"matchLabels": {STORE_POD_LABEL: self.name}}
+        return {
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "NetworkPolicy",
+            "metadata": {**metadata, "name": self.name, "labels": labels},
+            "spec": policy_spec(selector, ingress=[], egress=[*allow_dns(), allow_object_store(self.access)]),
+        }
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoreRun:
+    """A task of a controller, and its pod. The kubelet restarts a failed container, and rereads the Secrets each time.
+
+    Attributes:
+        image: The agent's image, or "" if it is unknown.
+        warnings: The Warning events of a pod that has not started.
+    """
+
+    owner: CustomResource
+    task: StoreTask
+    image: str = ""
+    pod: Pod | None = None
+    warnings: Iterable[WarningEvent] = ()
+
+    @property
+    def _current_pod(self) -> Pod | None:
+        """The pod, unless it is for another task or is being deleted."""
+        pod = self.pod
+        return pod if pod and not pod.is_terminating and task_of(pod, Purpose.STORE) == self.task.id else None
+
+    @property
+    def result(self) -> Succeeded | Failed | None:
+        """The outcome of the last attempt that has ended, or None if there is none."""
+        if (pod := self._current_pod) is None:
+            return None
+        if isinstance(status := helper_status(pod), Succeeded | Failed):
+            return status
+        last_exit = pod.container(STORE_CONTAINER).last_exit
+        return container_failure(last_exit) if last_exit else None
+
+    def describe_problem(self, now: datetime) -> str:
+        """Return why the task has not succeeded, or "" if it has or is proceeding normally."""
+        if result := self.result:
+            return result.message if isinstance(result, Failed) else ""
+        if not self.image:
+            return "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
+        return describe_start_problem(self._current_pod, self.warnings, now) if self._current_pod else ""
+
+    def steps(self) -> tuple[Step, ...]:
+        """Create the pod, or delete one that cannot produce the result."""
+        if self.pod is None:
+            return self._create() if self.image else ()
+        if isinstance(self.result, Succeeded):
+            return ()
+        is_usable = self._current_pod and not self.pod.is_finished
+        has_current_settings = self.pod.annotations.get(SETTINGS_DIGEST) == self.task.settings_digest
+        return () if is_usable and has_current_settings else self.cleanup_steps()
+
+    def cleanup_steps(self) -> tuple[Step, ...]:
+        """Delete the pod and its NetworkPolicy."""
+        if self.pod is None or self.pod.is_terminating:
+            return ()
+        return self._delete_policy(), Delete(kind="Pod", name=self.pod.name, uid=self.pod.uid)
+
+    def _create(self) -> tuple[Step, ...]:
+        owner = self.owner
+        reference = {"apiVersion": owner.api_version, "kind": owner.kind, "name": owner.metadata.name}
+        metadata = {
+            "namespace": owner.metadata.namespace,
+            "annotations": {HELPER_FOR: f"{owner.kind}/{owner.metadata.name}"},
+            "ownerReferences": [{**reference, "uid": owner.metadata.uid, "controller": True}],
+        }
+        pod = self.task.build_pod(
+            self.image, metadata, restartPolicy="OnFailure", activeDeadlineSeconds=_DEADLINE_SECONDS
+        )
+        policy = self.task.build_policy(metadata)
+        # A policy can remain from a pod that was rejected. It must not apply to a pod with other containers.
+        return ApplyPolicy(manifest=policy) if policy else self._delete_policy(), Create(manifest=pod)
+
+    def _delete_policy(self) -> Step:
+        return Delete(kind="NetworkPolicy", name=self.task.name, is_optional=True)
+
+
+def store_pod_name(owner: CustomResource) -> str:
+    """Return the name of the pod that a controller runs for an object."""
+    return f"{owner.metadata.name}-{owner.metadata.uid[:8]}-store"

@@ -1,0 +1,144 @@
+"""`kubectl etcd backups --store` and `restore --store`, which need no EtcdBackup objects.
+
+A temporary pod reads the store. It has the credentials and the network access that a restore would have.
+"""
+
+import json
+import secrets
+import time
+from contextlib import ExitStack, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.catalog import StoredBackup
+from etcd_operator.core.backup.store_access import store_url
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreTask
+from etcd_operator.core.helper.pod import with_pull_secrets
+from etcd_operator.core.helper.protocol import Failed, Succeeded
+from etcd_operator.core.helper.settings import helper_settings
+from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
+from etcd_operator.core.kube.views import Pod
+from kubectl_etcd import terminal
+from kubectl_etcd.cluster import objects
+from kubectl_etcd.cluster.agent import find_agent
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
+from kubectl_etcd.commands import changes
+from kubectl_etcd.commands.backups import check_no_unfinished_restore, get_restorable_cluster, request_manifest
+from kubectl_etcd.commands.temporary import create_temporary, wait_until_started
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import read_store
+from kubectl_etcd.model import consequences, progress
+from kubectl_etcd.model.arguments import ChangeOptions, Output
+from kubectl_etcd.model.backups import restore_timeout
+from kubectl_etcd.model.stored_backups import choose_stored_backup, parse_listing, stored_backup_table
+
+#: Ends a pod that hangs, or whose plugin was killed.
+_LIST_DEADLINE_SECONDS, _VERIFY_DEADLINE_SECONDS = 1800, 24 * 3600
+
+
+def list_stored_backups(
+    kubectl: Kubectl, name: str | None, file: Path, *, verify: bool, image: str | None, output: Output | None
+) -> None:
+    """Print the backups in a store. Raises `CommandError` if `verify` is set and a backup cannot be restored.
+
+    Args:
+        name: The EtcdCluster whose settings for helper pods apply, or None for the defaults.
+    """
+    store = read_store(file)
+    cluster = objects.get(kubectl, EtcdCluster, name) if name else None
+    agent = AgentStatus(image=image) if image else find_agent(kubectl)
+    backups = _read_catalog(kubectl, store, cluster, agent, verify=verify)
+    if output:
+        print(terminal.serialize({"items": [json.loads(backup.to_json()) for backup in backups]}, output))
+    elif backups:
+        print(terminal.render(stored_backup_table(backups, datetime.now(UTC), is_verified=verify)))
+    else:
+        terminal.note(f"No backups were found in {store_url(store)}")
+    if verify and (count := sum(bool(backup.problem) for backup in backups)):
+        raise CommandError(f"{count} of {len(backups)} backups cannot be restored.")
+
+
+def restore_stored_backup(
+    kubectl: Kubectl,
+    name: str,
+    options: ChangeOptions,
+    *,
+    file: Path,
+    source: str | None,
+    restore_name: str | None,
+    safety_snapshot: bool,
+    identity_secret: str | None,
+) -> None:
+    """Restore the stored backup named `source`, or the latest one if `source` is None."""
+    store = read_store(file)
+    cluster = get_restorable_cluster(kubectl, name)
+    check_no_unfinished_restore(kubectl, name)
+    agent = cluster.status.agent or find_agent(kubectl)
+    backup = choose_stored_backup(_read_catalog(kubectl, store, cluster, agent, verify=False), source)
+    if backup.recipients and not identity_secret:
+        raise CommandError(f"Backup {backup.name} is encrypted. Pass --identity-secret with the name of its Secret.")
+    effects = consequences.of_stored_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
+    changes.confirm(kubectl, cluster, effects, options)
+    location = {"store": as_json(store), "name": backup.name}
+    spec: Manifest = {"from": {"location": location}, "safetySnapshot": safety_snapshot}
+    spec |= restore_timeout(options.timeout_seconds)
+    if identity_secret:
+        spec["decryption"] = {"identityRef": {"name": identity_secret}}
+    result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+
+
+def _read_catalog(
+    kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: AgentStatus, *, verify: bool
+) -> list[StoredBackup]:
+    """Return the backups in the store, oldest first. Raises `CommandError`."""
+    spec = cluster.spec if cluster else EtcdClusterSpec()
+    task = StoreTask(
+        name=f"etcd-backups-{secrets.token_hex(3)}",
+        store=store,
+        arguments=("list", "--verify") if verify else ("list",),
+        settings=helper_settings(spec),
+        access=spec.access,
+    )
+    deadline = _VERIFY_DEADLINE_SECONDS if verify else _LIST_DEADLINE_SECONDS
+    pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)
+    terminal.note(f"Reading {store_url(store)} with the temporary Pod {task.name} ({agent.image}).")
+    with ExitStack() as cleanup:
+        if policy := task.build_policy({}):
+            with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
+                create_temporary(cleanup, kubectl, _of_plugin(policy))
+        create_temporary(cleanup, kubectl, _of_plugin(pod))
+        wait_until_started(kubectl, task.name, STORE_CONTAINER, "The store was not read")
+        count = _wait_for_count(kubectl, task.name)
+        backups = parse_listing(kubectl.run("logs", task.name, f"--container={STORE_CONTAINER}"))
+    if len(backups) != count:
+        raise CommandError(f"The pod's log has only {len(backups)} of {count} backups. The kubelet has rotated it.")
+    return backups
+
+
+def _of_plugin(manifest: Manifest) -> Manifest:
+    labels = {**manifest["metadata"]["labels"], MANAGED_BY_LABEL: PLUGIN_MANAGER}
+    return {**manifest, "metadata": {**manifest["metadata"], "labels": labels}}
+
+
+def _wait_for_count(kubectl: Kubectl, name: str) -> int:
+    """Show the pod's progress until it ends, and return the number of backups that it found."""
+    reported = ""
+    while not isinstance(status := helper_status(Pod(kubectl.manifest("get", "pod", name))), Succeeded):
+        if isinstance(status, Failed):
+            raise CommandError(status.message)
+        with suppress(KubectlError):
+            position = kubectl.run("logs", name, f"--container={STORE_CONTAINER}", "--tail=1").partition(" {")[0]
+            if position != reported and position.replace("/", "").isdecimal():
+                terminal.note(f"Read {position} backups.")
+                reported = position
+        time.sleep(changes.POLL_SECONDS)
+    if "count" not in status.result:
+        raise CommandError(f"Pod {name} reported no result. Check that its image has the version of this plugin.")
+    return int(status.result["count"])

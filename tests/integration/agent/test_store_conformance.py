@@ -1,0 +1,446 @@
+"""Runs the same tests against every kind of store, and against S3 servers that act as providers are reported to."""
+
+import asyncio
+import base64
+import json
+import os
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import pytest
+from aiohttp import web
+
+from devtools.s3_server import S3_ACCESS_KEY, S3_SECRET_KEY, S3Server
+from etcd_operator.agent.backup.catalog import find_latest, read_catalog, verify_backup
+from etcd_operator.agent.backup.check import check
+from etcd_operator.agent.backup.remove import remove
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.bucket import UPLOAD_PART_BYTES
+from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.helper.protocol import STORE_VARIABLE
+from integration import azurite
+from integration.etcd_processes import free_ports
+from integration.seaweedfs import run_seaweedfs, s3_client
+from integration.store_front import Front, Request, as_gcs, refusal, run_front, run_tunnel_proxy
+from support.stored_backups import save_backup
+
+pytestmark = pytest.mark.slow
+
+#: Opens the store with a value of `spec.store`, as a pod would.
+Connect = Callable[[Mapping[str, Any]], BackupStore]
+LARGE = 2 * UPLOAD_PART_BYTES + 1
+
+
+@pytest.fixture(scope="module")
+def seaweedfs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with run_seaweedfs(tmp_path_factory.mktemp("seaweedfs")) as url:
+        yield url
+
+
+@pytest.fixture(scope="module")
+def versitygw(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
+    server = S3Server(tmp_path_factory.mktemp("versitygw"))
+    server.start()
+    yield server
+    server.stop()
+
+
+@pytest.fixture(scope="module")
+def azure_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with azurite.run_azurite(tmp_path_factory.mktemp("azurite")) as url:
+        yield url
+
+
+@pytest.fixture
+def connect(tmp_path: Path, versitygw: S3Server, monkeypatch: pytest.MonkeyPatch) -> Connect:
+    """Provide the credentials of all stores. `tmp_path` stands in for each of the pod's volumes."""
+    (tmp_path / "ca.crt").write_bytes(versitygw.ca.cert_pem)
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", S3_ACCESS_KEY)
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", S3_SECRET_KEY)
+    monkeypatch.setenv("AZURE_STORAGE_ACCOUNT_KEY", azurite.ACCOUNT_KEY)
+
+    def open_as_pod(spec: Mapping[str, Any]) -> BackupStore:
+        access = store_access(Store.model_validate(spec), "unused")
+        settings = next(variable["value"] for variable in access.env if variable["name"] == STORE_VARIABLE)
+        for mount in access.mounts:
+            settings = settings.replace(f'"{mount["mountPath"]}', f'"{tmp_path}')
+        return open_store({STORE_VARIABLE: settings})
+
+    return open_as_pod
+
+
+def new_bucket(seaweedfs: str, **options: Any) -> str:
+    name = f"bucket-{uuid4().hex[:8]}"
+    s3_client(seaweedfs).create_bucket(Bucket=name, **options)
+    return name
+
+
+@pytest.fixture
+async def front(seaweedfs: str) -> AsyncIterator[Front]:
+    async with run_front(seaweedfs) as running:
+        yield running
+
+
+def requires_checksum(request: Request) -> web.Response | None:
+    """Amazon S3, if the bucket has a default retention period."""
+    if request.method != "PUT" or request.has_checksum:
+        return None
+    message = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Part requests with Object Lock parameters"
+    return refusal(400, "InvalidRequest", message)
+
+
+def rejects_checksum(request: Request) -> web.Response | None:
+    """Backblaze B2 until 2025, and others."""
+    return refusal(400, "InvalidArgument", "Unsupported header received.") if request.has_checksum else None
+
+
+def rejects_part_checksum(request: Request) -> web.Response | None:
+    return rejects_checksum(request) if request.method == "PUT" else None
+
+
+def lacks_bulk_delete(request: Request) -> web.Response | None:
+    """Alibaba OSS, and the S3 mode of GCS."""
+    return refusal(501, "NotImplemented", "Not implemented.") if "delete" in request.query else None
+
+
+S3_RULES = {
+    rule.__name__: rule for rule in (requires_checksum, rejects_checksum, rejects_part_checksum, lacks_bulk_delete)
+}
+
+
+@pytest.fixture(params=["volume", "versitygw", "seaweedfs", "versioned", "azurite", "gcs", *S3_RULES])
+async def store(
+    request: pytest.FixtureRequest, connect: Connect, versitygw: S3Server, seaweedfs: str, tmp_path: Path
+) -> AsyncIterator[BackupStore]:
+    """An empty store. Its prefix does not end with a slash."""
+    kind, common = request.param, {"prefix": f"{uuid4().hex[:8]}/a-", "caRef": {"name": "ca"}}
+    if kind == "volume":
+        yield connect({"volume": {"claimName": "backups", "path": "a"}})
+    elif kind == "azurite":
+        account = {"account": azurite.ACCOUNT, "container": azurite.CONTAINER}
+        yield connect(
+            {"azure": {**account, "prefix": common["prefix"], "endpoint": request.getfixturevalue("azure_endpoint")}}
+        )
+    elif kind == "versitygw":
+        versitygw.bucket("etcd")
+        yield connect({"s3": {**common, "bucket": "etcd", "endpoint": versitygw.url}})
+    elif kind == "gcs":
+        async with run_front(seaweedfs, as_gcs, certificate=versitygw.folder) as front:
+            write_gcs_credentials(tmp_path, front.url)
+            yield connect({"gcs": {**common, "bucket": new_bucket(seaweedfs), "credentialsRef": {"name": "key"}}})
+    else:
+        bucket = versioned_bucket(seaweedfs) if kind == "versioned" else new_bucket(seaweedfs)
+        rules = [S3_RULES[kind]] if kind in S3_RULES else []
+        async with run_front(seaweedfs, *rules, certificate=versitygw.folder) as front:
+            yield connect({"s3": {**common, "bucket": bucket, "endpoint": front.url}})
+
+
+def write_gcs_credentials(folder: Path, url: str) -> None:
+    """Write a key file that names another server and skips the login. No test covers the login."""
+    key = {"gcs_base_url": url, "disable_oauth": True, "client_email": "", "private_key": "", "private_key_id": ""}
+    (folder / "credentials.json").write_text(json.dumps(key))
+
+
+def versioned_bucket(seaweedfs: str) -> str:
+    bucket = new_bucket(seaweedfs)
+    s3_client(seaweedfs).put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    return bucket
+
+
+def versions_in(seaweedfs: str, bucket: str) -> tuple[int, int]:
+    """Return the number of versions and of delete markers."""
+    listing = s3_client(seaweedfs).list_object_versions(Bucket=bucket)
+    return len(listing.get("Versions", ())), len(listing.get("DeleteMarkers", ()))
+
+
+# --- Every store
+
+
+async def test_large_backup_is_saved_listed_verified_and_deleted(store: BackupStore) -> None:
+    assert await read_catalog(store) == []
+    saved = await save_backup(store, "nightly", size=LARGE)
+    assert saved["stored_bytes"] > 2 * UPLOAD_PART_BYTES
+    (listed,) = await read_catalog(store)
+    assert (listed.name, (await verify_backup(store, listed)).problem) == ("nightly", "")
+    assert (await find_latest(store))["snapshot_sha256"] == saved["snapshot_sha256"]
+    for _ in range(2):
+        assert await remove(store, "nightly", backup=saved["backup"]) == {"deleted": True, "freed": True}
+    assert await store.list() == {}
+
+
+async def test_create_does_not_overwrite(store: BackupStore) -> None:
+    assert [await store.create("taken.json", content) for content in (b"first", b"second")] == [True, False]
+    assert await store.get("taken.json") == b"first"
+
+
+async def test_missing_object_is_reported_as_missing(store: BackupStore) -> None:
+    assert await store.get("absent.json") is None
+    with pytest.raises(ObjectNotFoundError):
+        await anext(store.read("absent.db.zst"))
+
+
+async def test_interrupted_upload_leaves_no_object(store: BackupStore) -> None:
+    async def interrupted() -> AsyncIterator[bytes]:
+        for _ in range(4):
+            yield bytes(UPLOAD_PART_BYTES)
+        raise RuntimeError("the member stopped")
+
+    await store.put("first.json", b"{}")  # This shows whether the store accepts checksums.
+    with pytest.raises(RuntimeError, match="the member stopped"):
+        await store.write("torn.db.zst", interrupted())
+    assert (await store.list()).keys() == {"first.json"}
+
+
+async def test_store_check_passes_and_leaves_nothing(store: BackupStore) -> None:
+    await check(store, "store-check", needs_deletion=True)
+    assert await store.list() == {}
+
+
+# --- Checksums, encryption and storage classes. SeaweedFS is more lenient than Amazon S3, so these check the requests.
+
+
+def s3(front: Front, bucket: str, **fields: Any) -> dict[str, Any]:
+    return {"s3": {"bucket": bucket, "endpoint": front.url, **fields}}
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_sent"), [({}, True), ({"checksum": "SHA256"}, True), ({"checksum": "None"}, False)]
+)
+async def test_every_upload_has_a_checksum_unless_it_is_disabled(
+    connect: Connect, front: Front, seaweedfs: str, fields: dict[str, str], is_sent: bool
+) -> None:
+    await save_backup(connect(s3(front, new_bucket(seaweedfs), **fields)), "a", size=LARGE)
+    assert [request.has_checksum for request in front.requests if request.method == "PUT"] == [is_sent] * 4
+
+
+async def test_required_checksum_is_not_dropped(connect: Connect, front: Front, seaweedfs: str) -> None:
+    front.rules.append(rejects_checksum)
+    with pytest.raises(StoreError, match="Unsupported header"):
+        await save_backup(connect(s3(front, new_bucket(seaweedfs), checksum="SHA256")), "a")
+
+
+async def test_attempt_without_checksum_does_not_hide_the_cause(connect: Connect, front: Front, seaweedfs: str) -> None:
+    def disabled_key(request: Request) -> web.Response | None:
+        return refusal(400, "KMS.DisabledException", "The key is disabled.") if request.method == "PUT" else None
+
+    front.rules += [requires_checksum, disabled_key]
+    with pytest.raises(StoreError, match=r"The key is disabled \(KMS.DisabledException\)"):
+        await save_backup(connect(s3(front, new_bucket(seaweedfs))), "a")
+
+
+async def test_new_objects_request_the_encryption_and_storage_class(
+    connect: Connect, front: Front, seaweedfs: str
+) -> None:
+    fields = {"serverSideEncryption": "aws:kms", "kmsKeyID": "alias/etcd", "storageClass": "STANDARD_IA"}
+    front.rules.append(lambda request: refusal(403, "AccessDenied", "Stop.") if request.creates_object else None)
+    store = connect(s3(front, new_bucket(seaweedfs), **fields))
+    for upload in (save_backup(store, "a"), store.create("a.json", b"{}"), store.put("a.json", b"{}")):
+        with pytest.raises(StoreError, match="Stop"):
+            await upload
+    names = ("x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id", "x-amz-storage-class")
+    sent = [[request.headers[name] for name in names] for request in front.requests if request.creates_object]
+    assert sent == [list(fields.values())] * 3
+
+
+async def test_policy_that_requires_encryption_is_explained(connect: Connect, front: Front, seaweedfs: str) -> None:
+    front.rules.append(
+        lambda request: refusal(403, "AccessDenied", "Access Denied") if request.creates_object else None
+    )
+    bucket = new_bucket(seaweedfs)
+    expected = (
+        rf"^Cannot write s3://{bucket}/a\.\S+\.db\.zst: Access Denied \(AccessDenied\)\..* set serverSideEncryption"
+    )
+    with pytest.raises(StoreError, match=expected):
+        await save_backup(connect(s3(front, bucket)), "a")
+
+
+async def test_azure_blobs_get_the_access_tier(connect: Connect, azure_endpoint: str) -> None:
+    async with run_front(azure_endpoint) as front:
+        endpoint = f"{front.url}/{azurite.ACCOUNT}"
+        azure = {
+            "account": azurite.ACCOUNT,
+            "container": azurite.CONTAINER,
+            "endpoint": endpoint,
+            "storageClass": "Cool",
+        }
+        await save_backup(connect({"azure": azure}), "cool")
+    assert [request.headers.get("x-ms-access-tier") for request in front.requests].count("Cool") == 2
+
+
+# --- Versions and locks
+
+
+async def test_deletion_frees_all_versions(connect: Connect, front: Front, seaweedfs: str) -> None:
+    bucket = versioned_bucket(seaweedfs)
+    store = connect(s3(front, bucket))
+    saved = await save_backup(store, "a")
+    await store.put("a.json", await store.get("a.json") or b"")  # A test restore writes the manifest again.
+    assert versions_in(seaweedfs, bucket) == (3, 0)
+    await remove(store, "a", backup=saved["backup"])
+    assert versions_in(seaweedfs, bucket) == (0, 0)
+
+
+async def test_deletion_keeps_the_data_of_an_earlier_backup(connect: Connect, front: Front, seaweedfs: str) -> None:
+    bucket, client = versioned_bucket(seaweedfs), s3_client(seaweedfs)
+    store = connect(s3(front, bucket))
+    earlier = await save_backup(store, "a")
+    client.delete_object(Bucket=bucket, Key="a.json")
+    await remove(store, "a", backup=(await save_backup(store, "a"))["backup"])
+    # Unlike Amazon S3, SeaweedFS shows the earlier manifest again, although a delete marker follows it.
+    assert (await store.list()).keys() - {"a.json"} == {f"a.{earlier['backup'][:8]}.db.zst"}
+
+
+async def test_versions_that_may_not_be_deleted_are_hidden_and_reported(
+    connect: Connect, front: Front, seaweedfs: str
+) -> None:
+    front.rules.append(
+        lambda request: refusal(403, "AccessDenied", "Denied.") if "versionId" in request.query else None
+    )
+    bucket = versioned_bucket(seaweedfs)
+    store = connect(s3(front, bucket))
+    saved = await save_backup(store, "a")
+    assert await remove(store, "a", backup=saved["backup"]) == {"deleted": True, "freed": False}
+    assert (versions_in(seaweedfs, bucket), await store.list()) == ((2, 2), {})
+
+
+async def test_locked_backup_reports_its_lock_and_stays_visible(connect: Connect, front: Front, seaweedfs: str) -> None:
+    bucket = new_bucket(seaweedfs, ObjectLockEnabledForBucket=True)
+    rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 2}}
+    configuration = {"ObjectLockEnabled": "Enabled", "Rule": rule}
+    s3_client(seaweedfs).put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=configuration)
+    front.rules.append(requires_checksum)
+    store = connect(s3(front, bucket))
+    saved = await save_backup(store, "a", size=LARGE)
+    remaining = datetime.fromisoformat(saved["locked_until"]) - datetime.now(UTC)
+    assert timedelta(hours=47) < remaining <= timedelta(hours=48)
+    with pytest.raises(ObjectLockedError, match=f"Object Lock protects s3://{bucket}/a.json until"):
+        await remove(store, "a", backup=saved["backup"])
+    assert versions_in(seaweedfs, bucket) == (2, 0)
+    for _ in range(2):
+        await check(store, "store-check", needs_deletion=True)
+    assert versions_in(seaweedfs, bucket) == (4, 0)
+
+
+async def test_legal_hold_on_the_data_also_keeps_the_manifest(connect: Connect, front: Front, seaweedfs: str) -> None:
+    bucket = new_bucket(seaweedfs, ObjectLockEnabledForBucket=True)
+    store, client = connect(s3(front, bucket)), s3_client(seaweedfs)
+    saved = await save_backup(store, "a")
+    key = f"a.{saved['backup'][:8]}.db.zst"
+    client.put_object_legal_hold(Bucket=bucket, Key=key, LegalHold={"Status": "ON"})
+    with pytest.raises(ObjectLockedError, match="legal hold"):
+        await remove(store, "a", backup=saved["backup"])
+    assert (await find_latest(store))["name"] == "a"
+    client.put_object_legal_hold(Bucket=bucket, Key=key, LegalHold={"Status": "OFF"})
+    await remove(store, "a", backup=saved["backup"])
+    assert versions_in(seaweedfs, bucket) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "message"),
+    [
+        (403, "AccessDenied", "Access Denied because object protected by object lock."),
+        (400, "InvalidRequest", "Object is WORM protected and cannot be overwritten"),
+        (409, "BlobImmutableDueToPolicy", "The blob is immutable."),
+        (403, "RetentionPolicyNotMet", "The object is subject to a retention policy."),
+    ],
+    ids=["amazon", "minio", "azure", "gcs"],
+)
+async def test_lock_that_is_reported_only_by_the_deletion_is_recognized(
+    connect: Connect, front: Front, seaweedfs: str, status: int, code: str, message: str
+) -> None:
+    front.rules.append(lambda request: refusal(status, code, message) if request.method == "DELETE" else None)
+    store = connect(s3(front, versioned_bucket(seaweedfs)))
+    saved = await save_backup(store, "a")
+    with pytest.raises(ObjectLockedError):
+        await remove(store, "a", backup=saved["backup"])
+
+
+async def test_archived_backup_does_not_hide_later_ones(connect: Connect, front: Front, seaweedfs: str) -> None:
+    store = connect(s3(front, new_bucket(seaweedfs)))
+    await save_backup(store, "old")
+    await asyncio.sleep(1.1)  # Times have whole seconds.
+    await save_backup(store, "new")
+    front.rules.append(
+        lambda request: refusal(403, "InvalidObjectState", "Archived.") if "/old." in request.path else None
+    )
+    old, new = await read_catalog(store)
+    assert ("InvalidObjectState" in old.problem, new.problem) == (True, "")
+    assert (await find_latest(store))["name"] == "new"
+
+
+# --- Proxies and credentials
+
+
+async def test_all_requests_use_the_proxy_and_its_login(
+    connect: Connect, front: Front, seaweedfs: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    login = f"Basic {base64.b64encode(b'user:p@ss/word').decode()}"
+    front.rules.append(
+        lambda request: None if request.headers.get("Proxy-Authorization") == login else web.Response(status=407)
+    )
+    bucket = versioned_bucket(seaweedfs)
+    # Only the proxy can reach this endpoint.
+    spec = {"s3": {"bucket": bucket, "endpoint": f"http://127.0.0.1:{free_ports(1)[0]}", "proxyURL": front.url}}
+    monkeypatch.setenv("PROXY_CREDENTIALS", "user:wrong-password")
+    with pytest.raises(StoreError, match=f"through the proxy {front.url}.*PROXY_CREDENTIALS") as raised:
+        await connect(spec).get("a.json")
+    assert "wrong-password" not in str(raised.value)
+    monkeypatch.setenv("PROXY_CREDENTIALS", "user:p@ss/word\n")
+    saved = await save_backup(connect(spec), "a")
+    await remove(connect(spec), "a", backup=saved["backup"])
+    assert versions_in(seaweedfs, bucket) == (0, 0)
+
+
+async def test_tls_is_tunneled_through_the_proxy(connect: Connect, seaweedfs: str, versitygw: S3Server) -> None:
+    bucket = versioned_bucket(seaweedfs)
+    async with (
+        run_front(seaweedfs, certificate=versitygw.folder) as front,
+        run_tunnel_proxy(int(front.url.rpartition(":")[2])) as proxy,
+    ):
+        spec = {"bucket": bucket, "endpoint": f"https://127.0.0.1:{free_ports(1)[0]}", "proxyURL": proxy}
+        store = connect({"s3": {**spec, "caRef": {"name": "ca"}}})
+        await remove(store, "a", backup=(await save_backup(store, "a"))["backup"])
+        with pytest.raises(StoreError, match=r"failed \(UnknownIssuer\).* Name that CA in caRef"):
+            await connect({"s3": spec}).get("a.json")
+    assert versions_in(seaweedfs, bucket) == (0, 0)
+
+
+@pytest.mark.parametrize("template", ["{}\n", "{}\r\n", " {} "])
+async def test_white_space_around_credentials_is_ignored(
+    connect: Connect, front: Front, seaweedfs: str, monkeypatch: pytest.MonkeyPatch, template: str
+) -> None:
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
+        monkeypatch.setenv(name, template.format(os.environ.get(name, "")))
+    await check(connect(s3(front, versioned_bucket(seaweedfs))), "store-check", needs_deletion=True)
+    assert all("x-amz-security-token" not in request.headers for request in front.requests)
+
+
+def test_line_break_inside_a_credential_is_named(connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "first\nsecond")
+    with pytest.raises(StoreError, match=r"^The value of AWS_ACCESS_KEY_ID contains a line break"):
+        connect({"s3": {"bucket": "etcd"}})
+
+
+async def test_network_error_names_the_operation_the_object_and_the_cause(connect: Connect) -> None:
+    endpoint = f"http://127.0.0.1:{free_ports(1)[0]}"
+    expected = (
+        rf"^Cannot read s3://etcd/a.json: The request to {endpoint} failed \(Connection refused\)\. Check the endpoint"
+    )
+    with pytest.raises(StoreError, match=expected):
+        await connect({"s3": {"bucket": "etcd", "endpoint": endpoint}}).get("a.json")
+
+
+async def test_denied_deletion_fails_the_check_only_if_retention_needs_it(
+    connect: Connect, front: Front, seaweedfs: str
+) -> None:
+    front.rules.append(lambda request: refusal(403, "AccessDenied", "Denied.") if request.method == "DELETE" else None)
+    store = connect(s3(front, new_bucket(seaweedfs)))
+    await check(store, "store-check", needs_deletion=False)
+    with pytest.raises(StoreError, match=r"^Cannot delete s3://.*store-check: Denied"):
+        await check(store, "store-check", needs_deletion=True)

@@ -1,0 +1,63 @@
+"""Writes backups to a store with the agent's own code. Only etcd is replaced."""
+
+import hashlib
+import os
+from collections.abc import AsyncGenerator
+from dataclasses import replace
+from datetime import datetime, timedelta
+from types import SimpleNamespace
+from typing import Any, cast
+from unittest.mock import patch
+from uuid import uuid4
+
+from etcd_operator.agent.backup import save
+from etcd_operator.agent.backup.source import SnapshotSource
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.snapshot import Block
+from etcd_operator.core.backup.key_ages import KeyAges
+
+_PAGE_BYTES = 512
+
+
+async def save_backup(
+    store: BackupStore,
+    name: str,
+    *,
+    size: int = 1,
+    keys: int = 100,
+    revision: int = 1000,
+    age: timedelta = timedelta(),
+    **task_fields: Any,
+) -> dict[str, Any]:
+    """Save a snapshot of at least `size` random bytes, and return the agent's result."""
+    database = os.urandom(size + -size % _PAGE_BYTES)
+
+    async def blocks() -> AsyncGenerator[Block, None]:
+        yield hashlib.sha256(database).digest(), 0
+
+    async def read_key_ages() -> KeyAges:
+        return KeyAges(keys=keys, oldest_revisions=(2, 5, 17, 65), sampled=False)
+
+    async def find_source(*_: Any, **__: Any) -> SnapshotSource:
+        return SnapshotSource(
+            member="a-0",
+            members=("a-0",),
+            etcd_version="3.7.3",
+            revision=revision,
+            latest_revision=revision,
+            compacted_revision=0,
+            keys=keys,
+            read_key_ages=read_key_ages,
+            confirmed=True,
+            hash=None,
+            first=database,
+            total=len(database),
+            chunks=blocks(),
+        )
+
+    task = save.Task(name=name, backup_uid=uuid4().hex, namespace="ns", cluster="a", cluster_id="e1")
+    clock = SimpleNamespace(now=lambda zone: datetime.now(zone) - age)
+    with patch.multiple(save, find_source=find_source, datetime=clock):
+        return await save.save(replace(task, **task_fields), store, cast(EtcdClient, None), Progress())

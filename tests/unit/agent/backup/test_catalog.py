@@ -1,0 +1,94 @@
+"""The backups in a store are listed, and the latest one is selected, from the store alone."""
+
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcd_operator.agent.backup.catalog import find_latest, read_catalog, verify_backup
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.store.folder import Folder
+from etcd_operator.core.backup.catalog import StoredBackup
+from etcd_operator.core.helper.protocol import ErrorCode
+from support.stored_backups import save_backup
+
+
+@pytest.fixture
+async def store(tmp_path: Path) -> Folder:
+    folder = Folder(tmp_path)
+    await save_backup(folder, "z-first", age=timedelta(hours=1))
+    return folder
+
+
+def data_file(folder: Path, name: str) -> Path:
+    return next(folder.glob(f"{name}.*.zst"))
+
+
+async def refusal(store: Folder) -> str:
+    with pytest.raises(AgentError) as raised:
+        await find_latest(store)
+    assert (raised.value.code, raised.value.retryable) == (ErrorCode.BACKUP_AMBIGUOUS, False)
+    return str(raised.value)
+
+
+async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> None:
+    for name in ("notes.json", "snapshot.db", "unfinished.1a2b3c4d.db.zst"):
+        (tmp_path / name).write_text("{}")
+    (tmp_path / "folder.json").mkdir()
+    (backup,) = await read_catalog(store)
+    assert backup.name == "z-first"
+    assert StoredBackup.parse(backup.to_json()) == backup
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({}, "a-second"),
+        ({"cluster_id": "e2", "history": ["e1/replaced", "e1.1000/source"]}, "a-second"),
+        ({"safety_snapshot": True}, "z-first"),
+    ],
+    ids=["later", "restored", "safety snapshot"],
+)
+async def test_latest_is_selected_by_time(store: Folder, fields: dict[str, Any], expected: str) -> None:
+    await save_backup(store, "a-second", revision=2000, **fields)
+    assert (await find_latest(store))["name"] == expected
+
+
+@pytest.mark.parametrize(
+    "fields", [{"cluster_id": "e2"}, {"keys": 3}, {"cluster": "b"}, {"namespace": "other"}], ids=str
+)
+async def test_backup_that_may_lack_earlier_data_is_not_selected(store: Folder, fields: dict[str, Any]) -> None:
+    await save_backup(store, "second", revision=2000, **fields)
+    message = await refusal(store)
+    assert "z-first" in message
+    assert "second" in message
+
+
+@pytest.mark.parametrize("damage", ["manifest", "data"])
+async def test_unusable_latest_backup_is_not_skipped(store: Folder, tmp_path: Path, damage: str) -> None:
+    await save_backup(store, "second", revision=2000)
+    if damage == "manifest":
+        (tmp_path / "second.json").write_text("{")
+    else:
+        data_file(tmp_path, "second").unlink()
+    assert "Backup second may be the latest" in await refusal(store)
+
+
+async def test_unusable_earlier_backup_does_not_matter(store: Folder, tmp_path: Path) -> None:
+    await save_backup(store, "second", revision=2000)
+    data_file(tmp_path, "z-first").unlink()
+    assert (await find_latest(store))["name"] == "second"
+
+
+async def test_missing_directory_has_no_backups(tmp_path: Path) -> None:
+    with pytest.raises(AgentError, match="no usable backup"):
+        await find_latest(Folder(tmp_path / "typo"))
+
+
+async def test_verification_finds_damage(store: Folder, tmp_path: Path) -> None:
+    data = data_file(tmp_path, "z-first")
+    data.write_bytes(data.read_bytes()[:-9])
+    (backup,) = await read_catalog(store)
+    assert not backup.problem
+    assert "truncated" in (await verify_backup(store, backup)).problem
