@@ -6,6 +6,7 @@ import io
 import struct
 import sys
 import zipfile
+import zlib
 from collections.abc import Callable, Mapping, Sequence
 
 from etcd_operator.agent.datadir.protobuf import encode_fields
@@ -41,9 +42,40 @@ def zipped_as_stream(content: bytes) -> bytes:
     return output.getvalue()
 
 
+def lzw_compressed(content: bytes) -> bytes:
+    """Return what Go's compress/lzw writes for Gardener. A test compares the result with Go's."""
+    clear, end, last_code = 256, 257, 4095
+    codes = [(clear, 9)]
+    table: dict[tuple[int, int], int] = {}
+
+    def emit(code: int) -> bool:
+        """Write a code. Return False if that fills the table, which then starts again."""
+        highest = end + len(table)
+        codes.append((code, highest.bit_length()))
+        if highest + 1 == last_code:
+            codes.append((clear, 12))
+            table.clear()
+        return highest + 1 < last_code
+
+    prefix = content[0]
+    for byte in content[1:]:
+        if (prefix, byte) in table:
+            prefix = table[prefix, byte]
+            continue
+        if emit(prefix):
+            table[prefix, byte] = end + len(table) + 1
+        prefix = byte
+    end_width = (end + len(table) + 1).bit_length() if emit(prefix) else 9
+    codes.append((end, end_width))
+    bits = "".join(f"{code:0{width}b}" for code, width in reversed(codes))
+    return int(bits, 2).to_bytes((len(bits) + 7) // 8, "little")
+
+
 ENCODINGS: dict[str, Callable[[bytes], bytes]] = {
     "raw": bytes,
     "gzip": lambda content: gzip.compress(content, 1),
+    "zlib": zlib.compress,
+    "lzw": lzw_compressed,
     "zstd": zstd.compress,
     "zip": zipped_as_stream,
 }

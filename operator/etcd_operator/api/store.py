@@ -176,7 +176,7 @@ class SnapshotFile(ApiModel):
     path: _FilePath
     """Path of the file, relative to the store's prefix or directory.
 
-    The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+    The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
     """
     sha256: Annotated[str, Field(max_length=64, pattern="^[0-9A-Fa-f]{64}$")] | None = None
     """Expected SHA-256 digest of the file as it is stored, which sha256sum prints. Any other file is rejected."""

@@ -12,22 +12,25 @@ import sys
 import zipfile
 import zlib
 from collections.abc import Generator, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, BinaryIO, Final, Literal
 
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.bbolt import HEADER_BYTES, is_bbolt, parse_header
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError, damaged, not_a_snapshot
+from etcd_operator.core.snapshot.streams import decode_lzw, decode_zlib, open_chunks
 
 if sys.version_info >= (3, 14):
     from compression import zstd
 else:
     from backports import zstd
 
-Format = Literal["raw", "gzip", "zstd", "zip"]
+Format = Literal["raw", "gzip", "zlib", "lzw", "zstd", "zip"]
 
 #: How much of the file `detect_format` needs.
 SIGNATURE_BYTES: Final = 512
+#: How much decoded data `is_bbolt` needs.
+_LZW_SIGNATURE_BYTES: Final = 24
 _CHUNK_BYTES: Final = 2 * 1024 * 1024
 #: The limit for unused space after the database in a copy of member/snap/db. bbolt allocates 16 MiB ahead, and the file
 #: can grow while it is copied.
@@ -41,9 +44,13 @@ _MAX_ZIP_READ_BYTES: Final = 2 * _CHUNK_BYTES
 
 _COMPRESSIONS: Final[dict[Format, bytes]] = {
     "gzip": rb"\x1f\x8b",
+    "zlib": rb"\x78[\x01\x5e\x9c\xda]",
     "zstd": rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18",  # pzstd begins with a skippable frame.
     "zip": rb"PK\x03\x04|PK\x05\x06",
 }
+#: The entries of a zip archive that accompany a snapshot: directories, metadata from the macOS Finder, and RKE's state.
+_IGNORED_ZIP_ENTRIES: Final = re.compile(r".*/|__MACOSX/.*|.*\.rkestate", re.DOTALL)
+_GARDENER_DELTA: Final = rb'\[\{"etcdEvent":'
 _RECOMPRESS: Final = "Decompress it. You can compress it again with gzip, zstd or zip."
 #: Error messages for files that are not snapshots, by a regular expression for the file's first bytes.
 _OTHER_FILES: Final = {
@@ -53,10 +60,37 @@ _OTHER_FILES: Final = {
         "The file is encrypted with age. Decrypt it with 'age --decrypt'. If an EtcdBackup wrote it, restore that "
         "backup by its name instead."
     ),
-    rb"Salted__|-----BEGIN PGP ": "The file is encrypted. Decrypt it.",
+    rb"Salted__|U2FsdGVkX1": "The file is encrypted with OpenSSL. Decrypt it with 'openssl enc -d'.",
+    # A binary message begins with a packet that has the session key (RFC 4880, sections 5.1 and 5.3).
+    rb"-----BEGIN PGP |(?:\x84.|\x85..|\xc1..?)\x03|[\x8c\xc3].[\x04\x05]": (
+        "The file is encrypted with OpenPGP. Decrypt it with 'gpg --decrypt'."
+    ),
     rb"\xfd7zXZ\x00": f"The file is compressed with xz, which is not supported. {_RECOMPRESS}",
     rb"BZh": f"The file is compressed with bzip2, which is not supported. {_RECOMPRESS}",
     rb"\x04\x22\x4d\x18": f"The file is compressed with LZ4, which is not supported. {_RECOMPRESS}",
+    rb"\x1f\x9d": f"The file is compressed with the Unix command compress, which is not supported. {_RECOMPRESS}",
+    rb"\xff\x06\x00\x00(?:sNaPpY|S2sTwO)": (
+        f"The file is compressed with Snappy or S2, which is not supported. {_RECOMPRESS}"
+    ),
+    rb"7z\xbc\xaf\x27\x1c|Rar!\x1a\x07": "The file is a 7z or RAR archive. Extract the snapshot from it.",
+    rb"A{11}EA{9}O3aDO0|H4sI": "The file is encoded in Base64. Decode it with 'base64 --decode'.",
+    rb"\xff\xfe": "The file is UTF-16 text, as a redirection in PowerShell writes it. Copy the snapshot as a file.",
+    rb"\s*<(?:\?xml|!(?i:doctype)|html|Error)": (
+        "The file is an XML or HTML document, probably the error from a failed download. Download the snapshot again."
+    ),
+    _GARDENER_DELTA: (
+        "The file is a delta snapshot of Gardener's etcd-backup-restore, which has only recent changes. Use a full "
+        "snapshot, whose name starts with Full."
+    ),
+    # The first record of a log has a checksum and no data (server/storage/wal). A .snap file is a snappb.Snapshot.
+    rb".\x00{6}.\x08\x04\x10|\x08[\x80-\xff]{0,4}[\x00-\x7f]\x12": (
+        "The file is a .wal or .snap file from etcd's data directory, and does not have the database. Use "
+        "'etcdctl snapshot save', or the file member/snap/db."
+    ),
+    rb".{17,}\xed\xda\x0c\xed\x02\x00\x00\x00": (
+        "The file has other data before the snapshot, such as the output of a command. Save the snapshot to a file, "
+        "and copy that file."
+    ),
     rb"SQLite format 3": (
         "The file is an SQLite database, not an etcd snapshot. Migrate the cluster that wrote it from SQLite to etcd, "
         "and then save a snapshot."
@@ -69,15 +103,29 @@ _OTHER_FILES: Final = {
 
 def detect_format(head: bytes) -> Format:
     """Return the format of a file from its first `SIGNATURE_BYTES`. Raises `InvalidSnapshotError` if unsupported."""
+    head = head[:SIGNATURE_BYTES]
     if is_bbolt(head):
         return "raw"
     for name, pattern in _COMPRESSIONS.items():
         if re.match(pattern, head):
             return name
+    if _is_lzw(head):
+        return "lzw"
     for pattern, message in _OTHER_FILES.items():
         if re.match(pattern, head, re.DOTALL):
             raise not_a_snapshot(message)
-    raise not_a_snapshot("The file is not an etcd snapshot. Create one with 'etcdctl snapshot save'.")
+    raise not_a_snapshot(
+        "The file is not an etcd snapshot, or has an unknown compression or encryption. Use the file that "
+        "'etcdctl snapshot save' writes. It can be compressed with gzip, zlib, LZW, zstd or zip."
+    )
+
+
+def _is_lzw(head: bytes) -> bool:
+    """Return whether the file decodes to something that Gardener writes. The format has no signature."""
+    with suppress(EOFError, InvalidSnapshotError):
+        content = next(decode_lzw(io.BytesIO(head), chunk_bytes=_LZW_SIGNATURE_BYTES))
+        return is_bbolt(content) or re.match(_GARDENER_DELTA, content) is not None
+    return False
 
 
 def unpack_database(file: BinaryIO, *, allow_missing_checksum: bool) -> Generator[bytes, None, None]:
@@ -110,6 +158,10 @@ def _decompressed(file: BinaryIO) -> Iterator[Any]:
     elif file_format == "gzip":
         with gzip.open(file) as content:
             yield content
+    elif file_format == "zlib":
+        yield open_chunks(decode_zlib(file, chunk_bytes=_CHUNK_BYTES))
+    elif file_format == "lzw":
+        yield open_chunks(decode_lzw(file, chunk_bytes=_CHUNK_BYTES))
     elif file_format == "zstd":
         with zstd.open(file, options={zstd.DecompressionParameter.window_log_max: _ZSTD_WINDOW_LOG}) as content:
             yield content
@@ -119,10 +171,10 @@ def _decompressed(file: BinaryIO) -> Iterator[Any]:
 
 
 def _open_zip_entry(file: BinaryIO) -> Any:
-    """Open the only file in an archive, as RKE2 and k3s write it. The macOS Finder adds entries with metadata."""
+    """Open the only snapshot in an archive, as RKE, RKE2 and k3s write it."""
     try:
         archive = zipfile.ZipFile(_LimitedReads(file))
-        entries = [entry for entry in archive.infolist() if not re.match(r"__MACOSX/|.*/\Z", entry.filename)]
+        entries = [entry for entry in archive.infolist() if not _IGNORED_ZIP_ENTRIES.fullmatch(entry.filename)]
         if len(entries) != 1:
             raise not_a_snapshot(f"The zip archive contains {len(entries)} files. Extract the snapshot from it.")
         # zipfile does not limit the output of the other methods.
