@@ -219,7 +219,9 @@ def restore(
     store: StoreFile = None,
     file: Annotated[
         Path | None,
-        Option("--from-file", metavar="FILE", help="Upload and restore this snapshot: raw, gzip, zstd or zip."),
+        Option(
+            "--from-file", metavar="FILE", help="Upload and restore this snapshot: raw, gzip, zlib, LZW, zstd or zip."
+        ),
     ] = None,
     sha256: Annotated[
         str | None, Option(metavar="DIGEST", help="Expected SHA-256 digest of --from-file, as sha256sum prints it.")
@@ -227,6 +229,13 @@ def restore(
     allow_missing_checksum: Annotated[
         bool, Option("--allow-missing-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
     ] = False,
+    storage_class: Annotated[
+        str | None, Option(metavar="CLASS", help="StorageClass of the claim for --from-file. Default: the members'.")
+    ] = None,
+    storage_size: Annotated[
+        str | None,
+        Option(metavar="SIZE", help="Size of the claim for --from-file. Default: enough for the file and the quota."),
+    ] = None,
     rollback: Annotated[bool, Option("--rollback", help="Return to the data from before the last restore.")] = False,
     restore_name: Annotated[
         str | None, Option("--name", help="Name of the EtcdRestore to create or to roll back.")
@@ -252,6 +261,7 @@ def restore(
 
     The restore expires unless the members switch to the backup within 30 minutes, or within a longer --timeout.
     """
+    from etcd_operator.api.units import Quantity
     from kubectl_etcd.commands.backups import restore_backup, roll_back
     from kubectl_etcd.commands.store import restore_stored_backup
     from kubectl_etcd.commands.upload import restore_file
@@ -262,6 +272,12 @@ def restore(
         raise BadParameter("--store requires --from or --latest.")
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
+    if not file and (storage_class is not None or storage_size is not None):
+        raise BadParameter("--storage-class and --storage-size require --from-file.")
+    try:
+        claim_size = None if storage_size is None else Quantity(storage_size)
+    except ValueError:
+        raise BadParameter("--storage-size must be a quantity, such as 20Gi.") from None
     if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
         raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
@@ -289,6 +305,8 @@ def restore(
             restore_name=restore_name,
             safety_snapshot=safety_snapshot,
             identity_secret=identity_secret,
+            storage_class=storage_class,
+            storage_size=claim_size,
         )
     else:
         restore_backup(

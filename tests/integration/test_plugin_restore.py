@@ -6,6 +6,7 @@ There is no kubelet. A wrapper around kubectl marks the upload pod as running, a
 import gzip
 import json
 import os
+import zlib
 from pathlib import Path
 
 import pytest
@@ -81,6 +82,31 @@ def test_file_is_uploaded_and_its_claim_is_announced(
     assert remaining(kubectl) == {"PersistentVolumeClaim": claim, "EtcdRestore": "r"}
     assert f"kubectl delete pvc {claim} -n {plugin.namespace}" in result.stderr
     assert_one_line_error(plugin.try_run("restore", "a", "--from-file", snapshot, "--yes"), "r has not finished")
+
+
+@pytest.mark.usefixtures("volume")
+def test_upload_can_meet_the_limits_of_the_namespace(plugin: Plugin, kubectl: Kubectl, snapshot: Path) -> None:
+    def limit(cpu: str) -> None:
+        limits = [
+            {"type": "PersistentVolumeClaim", "min": {"storage": "20Gi"}},
+            {"type": "Container", "max": {"cpu": cpu}},
+        ]
+        limit_range = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "limits"}}
+        kubectl.ok("apply", "-f", "-", stdin={**limit_range, "spec": {"limits": limits}})
+
+    snapshot.write_bytes(zlib.compress(snapshot.read_bytes()))
+    command = ("restore", "a", "--from-file", snapshot, "--yes")
+    limit(cpu="500m")
+    assert_one_line_error(plugin.try_run(*command, "--dry-run"), "pass --storage-class or --storage-size")
+    assert_one_line_error(plugin.try_run(*command, "--storage-size=1Ki"), "too small")
+    assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi", "--storage-class=UPPER"), "storageClassName")
+    assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi"), "set spec.helpers")
+    assert kubectl.ok("get", "pods,pvc,etcdrestores", "-o", "name") == ""
+
+    limit(cpu="1")
+    plugin.run(*command, "--storage-size=20Gi", "--storage-class=cheap")
+    (claim,) = json.loads(kubectl.ok("get", "pvc", "-o", "json"))["items"]
+    assert (claim["spec"]["storageClassName"], claim["spec"]["resources"]["requests"]["storage"]) == ("cheap", "20Gi")
 
 
 @pytest.mark.usefixtures("volume")

@@ -114,7 +114,7 @@ def _read_catalog(
             with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
                 create_temporary(cleanup, kubectl, _of_plugin(policy))
         create_temporary(cleanup, kubectl, _of_plugin(pod))
-        wait_until_started(kubectl, task.name, STORE_CONTAINER, "The store was not read")
+        wait_until_started(kubectl, task.name, STORE_CONTAINER, outcome="The store was not read")
         count = _wait_for_count(kubectl, task.name)
         backups = parse_listing(kubectl.run("logs", task.name, f"--container={STORE_CONTAINER}"))
     if len(backups) != count:

@@ -24,9 +24,7 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
     The name must be random. After a timeout or a signal, it is unknown whether the request succeeded, so any object
     with that name is deleted.
     """
-    if has_default_resources(manifest):
-        with suppress(KubectlError):  # The user may lack the permission, and most namespaces have no LimitRange.
-            manifest = fit_resources(manifest, kubectl.items("limitranges"))
+    manifest = fit_to_namespace(kubectl, manifest)
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     deletion = cleanup.enter_context(ExitStack())
     deletion.callback(delete_temporary, kubectl, kind, name)
@@ -38,24 +36,36 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
         raise CommandError(f"The temporary {kind} {name} was not created: {error}") from None
 
 
-def wait_until_started(kubectl: Kubectl, name: str, container: str, outcome: str) -> None:
-    """Wait until a pod's container runs or has exited. Raises `CommandError`, whose message starts with `outcome`."""
+def fit_to_namespace(kubectl: Kubectl, manifest: Manifest) -> Manifest:
+    """Fit the default resources of a helper pod into the namespace's LimitRanges. Any other object is unchanged."""
+    if has_default_resources(manifest):
+        with suppress(KubectlError):  # The user may lack the permission, and most namespaces have no LimitRange.
+            return fit_resources(manifest, kubectl.items("limitranges"))
+    return manifest
+
+
+def wait_until_started(kubectl: Kubectl, name: str, container: str, *, outcome: str, advice: str = "") -> None:
+    """Wait until a pod's container runs or has reported a result.
+
+    Raises:
+        CommandError: The pod did not start. The message begins with `outcome`, and ends with `advice`.
+    """
     deadline = time.monotonic() + POD_START_TIMEOUT_SECONDS
-    reported = ""
+    reported = {""}
     while True:
         pod = Pod(kubectl.manifest("get", "pod", name))
-        status = helper_status(pod)
-        # The agent reports its own failures, which are not failures to start.
-        has_reported = (state := pod.container(container).terminated) and parse_result(state.message)
-        if pod.container(container).running or has_reported:
+        state = pod.container(container)
+        if state.running or (state.terminated and parse_result(state.terminated.message)):
             return
-        message = getattr(status, "message", "")
+        status = helper_status(pod)
+        messages = [getattr(status, "message", ""), *_warnings(kubectl, name)]
         if isinstance(status, Failed) or time.monotonic() > deadline:
-            summary = f"{outcome}, because Pod {name} did not start."
-            raise CommandError(sentences(summary, message, *_warnings(kubectl, name)))
-        if message and message != reported:
-            terminal.note(f"Waiting for the pod. {message}")
-            reported = message
+            raise CommandError(sentences(f"{outcome}, because Pod {name} did not start.", *messages, advice))
+        # A StorageClass that does not exist is no error, because a PersistentVolume can still have that class.
+        for message in messages:
+            if message not in reported:
+                terminal.note(f"Waiting for the pod. {message}")
+                reported.add(message)
         time.sleep(changes.POLL_SECONDS)
 
 

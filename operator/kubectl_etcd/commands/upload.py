@@ -17,11 +17,12 @@ from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.helper.protocol import Failed, parse_result
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
-from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import check_no_unfinished_restore, get_restorable_cluster, request_manifest
-from kubectl_etcd.commands.temporary import create_temporary, delete_temporary, wait_until_started
+from kubectl_etcd.commands.temporary import create_temporary, delete_temporary, fit_to_namespace, wait_until_started
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import check_snapshot
 from kubectl_etcd.model import consequences, progress
@@ -38,6 +39,10 @@ from kubectl_etcd.model.uploads import (
 )
 
 _BLOCK_BYTES = 256 << 10
+_CLAIM_ADVICE = (
+    "To change the claim, pass --storage-class or --storage-size, or set spec.objectMetadata of the EtcdCluster."
+)
+_POD_ADVICE = "To change the pod, set spec.helpers of the EtcdCluster."
 
 
 def restore_file(
@@ -51,6 +56,8 @@ def restore_file(
     restore_name: str | None,
     safety_snapshot: bool,
     identity_secret: str | None,
+    storage_class: str | None,
+    storage_size: Quantity | None,
 ) -> None:
     cluster = get_restorable_cluster(kubectl, name)
     if cluster.status.agent is None:
@@ -69,6 +76,12 @@ def restore_file(
     manifest = request_manifest("EtcdRestore", restore_name, name, spec)
     # Validate the EtcdRestore with a dry run, so that an invalid request fails before the upload.
     result = changes.create(kubectl, manifest, dry_run=True)
+    claim = upload_claim(
+        cluster, upload, safety_snapshot=safety_snapshot, storage_class=storage_class, storage_size=storage_size
+    )
+    pod = upload_pod(cluster, upload, cluster.status.agent)
+    _check_admission(kubectl, claim, _CLAIM_ADVICE)
+    _check_admission(kubectl, pod, _POD_ADVICE)
     effects = consequences.of_file_restore(
         path, upload, safety_snapshot=safety_snapshot, allow_missing_checksum=allow_missing_checksum
     )
@@ -79,15 +92,25 @@ def restore_file(
 
     with ExitStack() as claim_cleanup:
         terminal.note(f"Creating PersistentVolumeClaim and Pod {upload.name} for the upload.")
-        create_temporary(claim_cleanup, kubectl, upload_claim(cluster, upload, safety_snapshot=safety_snapshot))
+        create_temporary(claim_cleanup, kubectl, claim)
         with ExitStack() as pod_cleanup:
-            create_temporary(pod_cleanup, kubectl, upload_pod(cluster, upload, cluster.status.agent))
-            wait_until_started(kubectl, upload.name, UPLOAD_CONTAINER, "No restore was started")
+            create_temporary(pod_cleanup, kubectl, pod)
+            advice = sentences(_CLAIM_ADVICE, _POD_ADVICE)
+            wait_until_started(kubectl, upload.name, UPLOAD_CONTAINER, outcome="No restore was started", advice=advice)
             _send(kubectl, path, upload)
         _check_unchanged(kubectl, cluster)
         # Keep the claim from here on. Even a create request that times out may have created the EtcdRestore.
         claim_cleanup.pop_all()
     _restore(kubectl, manifest, upload, options, namespace=cluster.metadata.namespace)
+
+
+def _check_admission(kubectl: Kubectl, manifest: Manifest, advice: str) -> None:
+    """Raise `CommandError` if a dry run shows that a permission, a quota or a policy would reject the object."""
+    try:
+        changes.create(kubectl, fit_to_namespace(kubectl, manifest), dry_run=True)
+    except KubectlError as error:
+        summary = f"No restore was started, because the upload's {manifest['kind']} cannot be created."
+        raise CommandError(sentences(summary, str(error), advice)) from None
 
 
 def _send(kubectl: Kubectl, path: Path, upload: Upload) -> None:

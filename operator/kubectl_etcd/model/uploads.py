@@ -9,11 +9,13 @@ from dataclasses import dataclass
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import AgentStatus
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.store_access import AGENT_USER
 from etcd_operator.core.helper.pod import AGENT_COMMAND, Purpose, helper_container, helper_pod, with_pull_secrets
-from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings
+from etcd_operator.core.helper.settings import apply_settings, helper_settings
 from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.pod_security import restricted_pod
+from kubectl_etcd.errors import CommandError
 
 UPLOAD_CONTAINER = "upload"
 _MOUNT_PATH = "/backups"
@@ -49,25 +51,48 @@ def restore_source(upload: Upload, *, allow_missing_checksum: bool) -> Manifest:
     return {"location": {"store": {"volume": {"claimName": upload.name}}, "snapshot": snapshot}}
 
 
-def upload_claim(cluster: EtcdCluster, upload: Upload, *, safety_snapshot: bool) -> Manifest:
+def upload_claim(
+    cluster: EtcdCluster,
+    upload: Upload,
+    *,
+    safety_snapshot: bool,
+    storage_class: str | None = None,
+    storage_size: Quantity | None = None,
+) -> Manifest:
     """Return a claim with room for the file and the safety snapshot, which the restore stores next to the file.
 
     The claim has no owner reference, because the safety snapshot must outlive the EtcdRestore and the EtcdCluster.
+
+    Args:
+        storage_class: None selects the members' class. "" selects a PersistentVolume without a class.
+        storage_size: None leaves room for a database that grows to its quota.
+
+    Raises:
+        CommandError: `storage_size` is too small for the file and the current database.
     """
-    needed_bytes = upload.size
-    if safety_snapshot:
-        sizes = [member.db_size.bytes for member in cluster.status.members if member.db_size]
-        needed_bytes += max([cluster.spec.options.quota_backend_bytes.bytes, *sizes])
-    spec: Manifest = {
-        "accessModes": ["ReadWriteOnce"],
-        "resources": {"requests": {"storage": f"{math.ceil(needed_bytes * _CAPACITY_FACTOR / _GIB)}Gi"}},
-    }
-    if storage_class := cluster.spec.storage.storage_class_name:
+    database_bytes = max((member.db_size.bytes for member in cluster.status.members if member.db_size), default=0)
+    needed_bytes = upload.size + (database_bytes if safety_snapshot else 0)
+    if storage_size is None:
+        largest_bytes = max(database_bytes, cluster.spec.options.quota_backend_bytes.bytes) if safety_snapshot else 0
+        storage_size = _capacity_for(upload.size + largest_bytes)
+    elif storage_size.bytes < needed_bytes * _CAPACITY_FACTOR:
+        content = "the file and the safety snapshot" if safety_snapshot else "the file"
+        raise CommandError(
+            f"{storage_size} is too small for {content}. Use --storage-size={_capacity_for(needed_bytes)}."
+        )
+    spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": str(storage_size)}}}
+    if storage_class is None:
+        storage_class = cluster.spec.storage.storage_class_name
+    if storage_class is not None:
         spec["storageClassName"] = storage_class
     extra = cluster.spec.object_metadata.of_kind("PersistentVolumeClaim")
     labels = {**extra.labels, MANAGED_BY_LABEL: PLUGIN_MANAGER, PURPOSE_LABEL: Purpose.UPLOAD.value}
     metadata = {"name": upload.name, "labels": labels, "annotations": extra.annotations}
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}
+
+
+def _capacity_for(content_bytes: int) -> Quantity:
+    return Quantity(f"{math.ceil(content_bytes * _CAPACITY_FACTOR / _GIB)}Gi")
 
 
 def is_claim_unneeded(restore: EtcdRestore) -> bool:
@@ -87,7 +112,7 @@ def upload_pod(cluster: EtcdCluster, upload: Upload, agent: AgentStatus) -> Mani
         ["python3", "-c", "import signal; signal.pause()"],
         resources={
             "requests": {"cpu": "10m", "memory": "64Mi"},
-            "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"},
+            "limits": {"cpu": "1", "memory": "256Mi"},
         },
         volumeMounts=[{"name": "backups", "mountPath": _MOUNT_PATH}],
     )

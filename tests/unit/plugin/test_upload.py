@@ -7,8 +7,10 @@ import pytest
 
 from etcd_operator.api.cluster.status import AgentStatus
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.units import Quantity
 from etcd_operator.core.kube.names import CLUSTER_LABEL
 from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.uploads import Upload, is_claim_unneeded, restore_source, upload_claim, upload_pod
 from support.plugin import cluster
 
@@ -22,6 +24,20 @@ ENDLESS = itertools.repeat(bytes(1 << 16))
 def test_claim_has_room_for_the_largest_possible_safety_snapshot(quota: str, safety_snapshot: bool, size: str) -> None:
     claim = upload_claim(cluster({"options": {"quotaBackendBytes": quota}}), UPLOAD, safety_snapshot=safety_snapshot)
     assert claim["spec"]["resources"]["requests"]["storage"] == size
+
+
+@pytest.mark.parametrize("storage_class", ["cheap", ""])
+def test_chosen_storage_class_replaces_that_of_the_members(storage_class: str) -> None:
+    owner = cluster({"storage": {"storageClassName": "fast"}})
+    claim = upload_claim(owner, UPLOAD, safety_snapshot=True, storage_class=storage_class)
+    assert claim["spec"]["storageClassName"] == storage_class
+
+
+def test_chosen_size_must_hold_the_file_and_the_current_database() -> None:
+    claim = upload_claim(cluster(), UPLOAD, safety_snapshot=False, storage_size=Quantity("700Mi"))
+    assert claim["spec"]["resources"]["requests"]["storage"] == "700Mi"
+    with pytest.raises(CommandError, match="--storage-size=2Gi"):
+        upload_claim(cluster(), UPLOAD, safety_snapshot=True, storage_size=Quantity("1Gi"))
 
 
 def test_objects_follow_the_clusters_settings_without_belonging_to_it() -> None:
