@@ -49,7 +49,7 @@ from etcd_operator.core.migration.protocol import (
     encode_task,
 )
 from integration.etcd_processes import OLDEST_SOURCE_VERSION, SOURCE_VERSIONS, free_ports
-from integration.foreign_etcd import PASSWORD, ForeignEtcd, foreign_etcd
+from integration.foreign_etcd import PASSWORD, ForeignEtcd, TLSMode, foreign_etcd
 
 FENCE_ID = fence_id("this migration")
 FENCE = fence_alarm(FENCE_ID)
@@ -455,6 +455,32 @@ async def test_source_with_authentication_needs_root(
         with fails_with(ErrorCode.ETCD_ERROR, "denied"):
             await copy(replace(task, source=connection), Folder(tmp_path / "store"), client, Progress())
         assert await client.alarms(source.endpoint()) == ()
+
+
+@pytest.mark.parametrize("version", SOURCE_VERSIONS)
+@pytest.mark.parametrize(("tls", "token_type"), [("none", "jwt"), ("server", "simple"), ("mutual", "jwt")])
+async def test_check_reports_how_clients_log_in(
+    tmp_path: Path, version: str, tls: TLSMode, token_type: str, client: EtcdClient
+) -> None:
+    (tmp_path / "key").write_text("signing key")
+    provider = f"jwt,sign-method=HS256,priv-key={tmp_path}/key" if token_type == "jwt" else "simple"
+    async with foreign_etcd(tmp_path, version, tls=tls, flags=[f"--auth-token={provider}"]) as source:
+
+        async def observe(password: str) -> tuple[bool, str | None]:
+            folder = source.login_folder("root", password) if password else ""
+            result = await check(CheckTask(source=replace(source.connection, password_folder=folder)), client)
+            assert result.facts, result.blockers
+            return result.facts.requires_certificate, result.facts.token_type
+
+        assert await observe(PASSWORD) == (tls == "mutual", None)
+        await source.enable_auth()
+        assert await observe(PASSWORD) == (tls == "mutual", token_type)
+        if tls == "mutual":
+            assert await observe("") == await observe("wrong") == (True, None)
+        if tls == "server":  # The migration has a certificate that the source does not ask for.
+            for name in ("tls.crt", "tls.key"):
+                (tmp_path / "client" / name).write_bytes((tmp_path / "server" / name).read_bytes())
+            assert await observe(PASSWORD) == (False, token_type)
 
 
 @pytest.mark.slow

@@ -40,6 +40,8 @@ class Source:
     size_bytes: int = 2**20
     leases: int = 1
     auth_enabled: bool = False
+    requires_certificate: bool = True
+    token_type: protocol.TokenType | None = None
     is_reachable: bool = True
     #: Whether the network also lets the operator's own pod connect.
     admits_operator: bool = True
@@ -162,6 +164,8 @@ class MigrationPods:
             revision=source.revision,
             leases=source.leases,
             auth_enabled=source.auth_enabled,
+            requires_certificate=source.requires_certificate,
+            token_type=source.token_type,
             read_seconds=0.1,
             endpoints=task.source.endpoints,
         )

@@ -22,6 +22,7 @@ from etcd_operator.core.migration.protocol import (
     CheckReason,
     CheckResult,
     CheckTask,
+    TokenType,
 )
 
 #: The Status response or the error, by URL.
@@ -106,6 +107,11 @@ def read_blocker(error: EtcdError) -> CheckFinding:
         " spec.source.passwordRef, or a Secret with that user's client certificate in spec.source.tlsRef."
     )
     return CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=message)
+
+
+def token_type_of(token: str) -> TokenType:
+    """Return the type of a token. A JSON Web Token has three parts, and a simple token has two."""
+    return "jwt" if token.count(".") == 2 else "simple"
 
 
 def advertised_urls(given: Sequence[str], members: MemberList) -> list[str]:

@@ -9,7 +9,7 @@ import hashlib
 import socket
 import time
 from collections.abc import Collection, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
@@ -22,7 +22,7 @@ from etcd_operator.agent.migration.fence import alarm_blocker
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, MemberReport, hex_id
+from etcd_operator.core.etcd.model import Endpoint, MemberReport, TLSIdentity, hex_id
 from etcd_operator.core.migration.protocol import (
     CheckFinding,
     CheckReason,
@@ -30,6 +30,7 @@ from etcd_operator.core.migration.protocol import (
     CheckTask,
     Connection,
     SourceFacts,
+    TokenType,
 )
 
 #: How long the check reads keys, to estimate the time for reading all of them.
@@ -121,6 +122,7 @@ async def _inspect(
         raise EtcdError(ErrorKind.OTHER, f"{url} leads to more than one etcd cluster")
     service_urls = await find_service_urls(reports_of(answers))
     keys, revision = await client.count(endpoint)
+    auth_enabled = await client.is_auth_enabled(endpoint)
     facts = SourceFacts(
         cluster_id=hex_id(members.cluster_id),
         version=max((report.version for report in reports), key=assessment.version_key),
@@ -130,7 +132,9 @@ async def _inspect(
         keys=keys,
         revision=revision,
         leases=len(await client.lease_ids(endpoint)),
-        auth_enabled=await client.is_auth_enabled(endpoint),
+        auth_enabled=auth_enabled,
+        requires_certificate=await _requires_certificate(client, endpoint),
+        token_type=await _read_token_type(client, endpoint) if auth_enabled else None,
         read_seconds=await _estimate_read_seconds(client, endpoint, keys),
         endpoints=assessment.choose_endpoints(given, answers, members, service_urls),
     )
@@ -149,6 +153,31 @@ async def _inspect(
         else:
             blockers.append(finding)
     return CheckResult(facts=facts, blockers=tuple(filter(None, blockers)), warnings=tuple(warnings))
+
+
+async def _requires_certificate(client: EtcdClient, endpoint: Endpoint) -> bool:
+    """Return whether a member that accepts the migration's credentials refuses a connection without a certificate."""
+    if endpoint.tls is None or endpoint.tls.cert is None:
+        return False
+    anonymous = replace(endpoint, tls=TLSIdentity(ca=endpoint.tls.ca), login=None)
+    try:
+        await client.status(anonymous, timeout=STATUS_TIMEOUT_SECONDS)
+    except EtcdError as error:
+        # With TLS 1.3, a refusal can also appear as a lost connection. A timeout proves nothing.
+        return error.kind in (ErrorKind.TLS, ErrorKind.UNAVAILABLE)
+    return False
+
+
+async def _read_token_type(client: EtcdClient, endpoint: Endpoint) -> TokenType | None:
+    """Log in, because only a token reveals this setting. Return None without a valid password."""
+    if endpoint.login is None:
+        return None
+    try:
+        return assessment.token_type_of(await client.authenticate(endpoint, endpoint.login))
+    except EtcdError as error:
+        if error.kind != ErrorKind.AUTH:
+            raise
+        return None  # The migration's certificate is sufficient for its own requests.
 
 
 async def _estimate_read_seconds(client: EtcdClient, endpoint: Endpoint, keys: int) -> float:

@@ -448,10 +448,11 @@ class EtcdClient:
         # A password check is slow by design, so concurrent calls share one.
         async with self._login_locks[endpoint]:
             if self.token(endpoint) == token:
-                self._tokens[endpoint] = await self._authenticate(endpoint, endpoint.login)
+                self._tokens[endpoint] = await self.authenticate(endpoint, endpoint.login)
         return await self._send(key, service, method, request, timeout, self.token(endpoint))
 
-    async def _authenticate(self, endpoint: Endpoint, login: Login) -> str:
+    async def authenticate(self, endpoint: Endpoint, login: Login) -> str:
+        """Log in and return a new token. Other requests log in by themselves."""
         request = rpc.AuthenticateRequest(name=login.user, password=login.password)
         key = (endpoint, limits.MAX_RESPONSE_BYTES)
         content = await self._send(key, *_AUTHENTICATE, request, _LOGIN_TIMEOUT_SECONDS)

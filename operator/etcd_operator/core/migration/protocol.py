@@ -10,11 +10,13 @@ import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from enum import StrEnum
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final, Literal, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 
 T = TypeVar("T")
+#: The first word of etcd's setting `auth-token`.
+TokenType = Literal["simple", "jwt"]
 
 MIGRATION_TASK_VARIABLE: Final = "MIGRATION_TASK"
 
@@ -108,6 +110,8 @@ class SourceFacts:
         version: The highest version among the members that responded.
         members: The number of voters.
         size_bytes, size_in_use_bytes: The largest among the members. A snapshot has about `size_bytes`.
+        requires_certificate: Whether the source refused a connection without a client certificate.
+        token_type: What the source issues to a client that logs in with a password. None if the check could not log in.
         read_seconds: Estimated time to read all keys and values once. The verification does so on the target.
         endpoints: The URLs for all later tasks. Those that address a member directly come first.
     """
@@ -121,6 +125,8 @@ class SourceFacts:
     revision: int
     leases: int
     auth_enabled: bool
+    requires_certificate: bool
+    token_type: TokenType | None
     read_seconds: float
     endpoints: tuple[str, ...]
 

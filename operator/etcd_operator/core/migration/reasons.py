@@ -26,6 +26,8 @@ class MigrationReason(StrEnum):
     HEALTH_PROBES = "HealthProbes"
     STALE_READS = "StaleReads"
     AUTHENTICATION_COPIED = "AuthenticationCopied"
+    CLIENT_CERTIFICATE_REQUIRED = "ClientCertificateRequired"
+    SIMPLE_TOKENS = "SimpleTokens"
     QUOTA_ALMOST_FULL = "QuotaAlmostFull"
     FENCE_TIMEOUT_TOO_SHORT = "FenceTimeoutTooShort"
 

@@ -92,6 +92,50 @@ def test_checks_repeat_without_leaving_the_phase() -> None:
     assert (world.pods.started, len(world.pods_named("m-"))) == (["migration-check"] * 2, 1)
 
 
+_LOGIN_WARNINGS = {"ClientCertificateRequired", "SimpleTokens"}
+_JWT_OPTIONS = {"extra": {"auth-token": "jwt,sign-method=ES256,priv-key=/jwt/key.pem"}}
+
+
+def _login_warnings(world: MigrationWorld) -> dict[str, str]:
+    return {warning.reason: warning.message for warning in world.status.warnings if warning.reason in _LOGIN_WARNINGS}
+
+
+@pytest.mark.parametrize(
+    ("source", "has_tls", "expected"),
+    [
+        ({}, True, {}),
+        ({"requires_certificate": False}, False, {}),
+        ({"requires_certificate": False}, True, {"ClientCertificateRequired": "configure each with its Secret"}),
+        ({"auth_enabled": True, "token_type": "simple"}, True, {}),
+        ({"auth_enabled": True}, True, {"SimpleTokens": "cannot tell"}),
+        (
+            {"auth_enabled": True, "token_type": "jwt", "requires_certificate": False},
+            True,
+            {"ClientCertificateRequired": "omitCommonName", "SimpleTokens": "The source issues JSON Web Tokens"},
+        ),
+    ],
+)
+def test_clients_that_the_target_would_fail_cause_a_warning(
+    source: dict[str, object], has_tls: bool, expected: dict[str, str]
+) -> None:
+    world = MigrationWorld(spec(1, tls=has_tls))
+    _change_source(**source)(world)
+    world.create_migration()
+    world.run_to("ReadyForCutover")
+    warnings = _login_warnings(world)
+    assert warnings.keys() == expected.keys()
+    assert all(text in warnings[reason] for reason, text in expected.items())
+
+
+def test_token_warning_ends_when_the_target_uses_jwt() -> None:
+    world = MigrationWorld(spec(1, tls=True))
+    _change_source(auth_enabled=True, token_type="jwt")(world)
+    world.create_migration()
+    world.run_until(lambda: "SimpleTokens" in _login_warnings(world))
+    _edit_target(options=_JWT_OPTIONS)(world)
+    world.run_until(lambda: world.status.phase == "ReadyForCutover" and not _login_warnings(world))
+
+
 def test_blocker_ends_when_its_cause_does() -> None:
     world = MigrationWorld(spec(1))
     world.source.is_reachable = False

@@ -239,6 +239,11 @@ def bind_tenant(scene: Scene) -> None:
     user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, acceptDifferentData=is_first_switch)
 
 
+def _create_migration(scene: Scene) -> None:
+    scene.world.source.requires_certificate = scene.chance(0.5)
+    scene.world.user.create_migration()
+
+
 def _set_cutover(*, wanted: bool) -> Action:
     def act(scene: Scene) -> None:
         # The CRD rejects a cancellation after the switch.
@@ -347,7 +352,7 @@ OPERATIONS: dict[str, Operation] = {
         is_active=lambda scene: scene.names("ApiServerBinding", "Pending", "RollingOut"),
     ),
     "migration": Operation(
-        prepare=lambda scene: scene.world.user.create_migration(),
+        prepare=_create_migration,
         start=_set_cutover(wanted=True),
         revert=_set_cutover(wanted=False),
         is_active=lambda scene: scene.names("EtcdMigration", *CANCELABLE_PHASES, "Switching", "Aborting"),

@@ -154,7 +154,14 @@ def test_largest_check_result_fits_a_termination_message() -> None:
     endpoints = assessment.choose_endpoints(urls, {url: report(0) for url in urls}, members(1), ())
     numbers: dict[str, Any] = {field.name: 2**63 for field in fields(SourceFacts) if field.type is int}
     facts = SourceFacts(
-        cluster_id="f" * 16, version="3" * 64, auth_enabled=False, read_seconds=1e6, endpoints=endpoints, **numbers
+        cluster_id="f" * 16,
+        version="3" * 64,
+        auth_enabled=False,
+        requires_certificate=False,
+        token_type="simple",
+        read_seconds=1e6,
+        endpoints=endpoints,
+        **numbers,
     )
     many = (CheckFinding(reason=CheckReason.KUBERNETES_CLUSTER_UNCONFIRMED, message='"é' * 2000),) * 6
     fitted = assessment.fit_result(CheckResult(facts=facts, blockers=many, warnings=many[:3]))

@@ -27,6 +27,10 @@ COPY_BYTES_PER_SECOND = 19_000_000
 _QUOTA_WARNING_FRACTION = 0.8
 #: On saturated nodes, a cutover took almost four times its estimate.
 _TIMEOUT_MARGIN_FACTOR = 4
+_PASSWORD_CLIENT_ADVICE = (
+    "Add an entry with omitCommonName: true to the target's spec.clients, and configure those clients with its Secret "
+    "and their current passwords."
+)
 
 
 def _problem(reason: str, *messages: str | None, transient: bool = False) -> Problem:
@@ -151,7 +155,8 @@ def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Prob
     if facts.auth_enabled and cluster.spec.tls.client.mode == "Disabled":
         message = (
             f"EtcdCluster {name} has no client TLS, and the copy keeps the source's authentication. The operator "
-            "could not log in without a certificate. Migrate to a cluster with client TLS."
+            "could not log in without a certificate. Migrate to a cluster with client TLS. Its clients need a "
+            f"certificate, even if they log in with a password. {_PASSWORD_CLIENT_ADVICE}"
         )
         yield _problem(MigrationReason.TARGET_UNSUITABLE, message)
 
@@ -170,12 +175,7 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
         f"their locks. After the cutover, move {clients} to the target, and then stop the source."
     )
     yield _problem(MigrationReason.STALE_READS, message)
-    if facts.auth_enabled and not cluster.spec.access_control.enabled:
-        message = (
-            "The target keeps the source's users, roles and authentication. A certificate from its spec.clients works "
-            "only if the source has a user with that name."
-        )
-        yield _problem(MigrationReason.AUTHENTICATION_COPIED, message)
+    yield from _find_login_warnings(cluster, facts)
     quota = cluster.spec.options.quota_backend_bytes
     if _QUOTA_WARNING_FRACTION * quota.bytes < facts.size_bytes < quota.bytes:
         message = f"The copy almost fills the target's quota of {quota}. Increase its spec.options.quotaBackendBytes."
@@ -187,6 +187,36 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
             f"times the estimated downtime ({estimate})."
         )
         yield _problem(MigrationReason.FENCE_TIMEOUT_TOO_SHORT, message)
+
+
+def _find_login_warnings(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Problem]:
+    """Yield the differences in how the source and the target identify their clients."""
+    name = cluster.metadata.name
+    if not facts.requires_certificate and cluster.spec.tls.client.mode != "Disabled":
+        message = f"The source accepts clients without a certificate, and EtcdCluster {name} refuses them."
+        advice = "Add them to the target's spec.clients, and configure each with its Secret."
+        if facts.auth_enabled:
+            advice = f"A password alone is not sufficient, and no setting changes that. {_PASSWORD_CLIENT_ADVICE}"
+        yield _problem(MigrationReason.CLIENT_CERTIFICATE_REQUIRED, message, advice)
+    if not facts.auth_enabled:
+        return
+    if not cluster.spec.access_control.enabled:
+        message = (
+            "The target keeps the source's users, roles and authentication. Unless its client logs in with a password, "
+            "a certificate from spec.clients works only if the source has a user with that name."
+        )
+        yield _problem(MigrationReason.AUTHENTICATION_COPIED, message)
+    target_token_type = str(cluster.spec.options.extra.get("auth-token", "")).partition(",")[0]
+    if facts.token_type != "simple" and target_token_type != "jwt":
+        cause = "The source issues JSON Web Tokens (JWT)."
+        if facts.token_type is None:
+            cause = "Without a valid spec.source.passwordRef, the check cannot tell whether the source issues JWTs."
+        message = (
+            f"EtcdCluster {name} issues simple tokens, which a member forgets when it restarts. Clients that logged in "
+            "with a password then fail until they log in again. If you have such clients, mount a signing key with the "
+            "target's spec.podTemplate, and set auth-token in its spec.options.extra to use JWTs."
+        )
+        yield _problem(MigrationReason.SIMPLE_TOKENS, cause, message)
 
 
 def estimate_downtime(observed: Observation, facts: SourceFacts) -> Duration:
