@@ -1069,32 +1069,6 @@ spec:
                         - message: must be an image reference, such as registry.example/haproxy:3.0
                           rule: self.matches('^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$')
                       default: docker.io/library/haproxy:3.0
-                    timeouts:
-                      description: Connection timeouts of the proxy.
-                      type: object
-                      properties:
-                        client:
-                          description: Client inactivity timeout. A watch without events can reach it, in which
-                            case etcd clients reconnect.
-                          type: string
-                          maxLength: 32
-                          x-kubernetes-validations:
-                            - message: must be a duration between 100ms and 596h, such as 30m
-                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
-                                && duration(self) <= duration('596h')
-                          default: 30m
-                        server:
-                          description: Member inactivity timeout on an established connection.
-                          type: string
-                          maxLength: 32
-                          x-kubernetes-validations:
-                            - message: must be a duration between 100ms and 596h, such as 30m
-                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
-                                && duration(self) <= duration('596h')
-                          default: 30m
-                      default:
-                        client: 30m
-                        server: 30m
                     resources:
                       description: Compute resources of each proxy. 1,000 connections use about 40 MiB of memory.
                       type: object
@@ -1243,9 +1217,6 @@ spec:
                     enabled: true
                     replicas: 2
                     image: docker.io/library/haproxy:3.0
-                    timeouts:
-                      client: 30m
-                      server: 30m
                     resources:
                       requests:
                         cpu: 50m
@@ -2649,7 +2620,7 @@ spec:
                                   description: |-
                                     Path of the file, relative to the store's prefix or directory.
 
-                                    The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+                                    The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
                                   type: string
                                   maxLength: 253
                                   pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@,
@@ -2760,9 +2731,6 @@ spec:
                   enabled: true
                   replicas: 2
                   image: docker.io/library/haproxy:3.0
-                  timeouts:
-                    client: 30m
-                    server: 30m
                   resources:
                     requests:
                       cpu: 50m

@@ -2387,9 +2387,6 @@ spec:
                 service:
                   ipFamilyPolicy: PreferDualStack
                   type: ClusterIP
-                timeouts:
-                  client: 30m
-                  server: 30m
               recovery:
                 acceptDataLoss: false
                 skipRevisionBump: false
@@ -3030,8 +3027,8 @@ spec:
                                 description: 'Path of the file, relative to the store''s prefix or directory.
 
 
-                                  The file can be uncompressed, or compressed with gzip, zstd or zip. Its content
-                                  determines the format.'
+                                  The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip.
+                                  Its content determines the format.'
                                 maxLength: 253
                                 pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
                                 type: string
@@ -4467,9 +4464,6 @@ spec:
                   service:
                     ipFamilyPolicy: PreferDualStack
                     type: ClusterIP
-                  timeouts:
-                    client: 30m
-                    server: 30m
                 description: HAProxy load balancer in front of the members.
                 properties:
                   enabled:
@@ -4640,32 +4634,6 @@ spec:
                       message: may be set only if type is LoadBalancer
                       rule: '!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 ||
                         self.type == ''LoadBalancer'''
-                  timeouts:
-                    default:
-                      client: 30m
-                      server: 30m
-                    description: Connection timeouts of the proxy.
-                    properties:
-                      client:
-                        default: 30m
-                        description: Client inactivity timeout. A watch without events can reach it, in which case
-                          etcd clients reconnect.
-                        maxLength: 32
-                        type: string
-                        x-kubernetes-validations:
-                        - message: must be a duration between 100ms and 596h, such as 30m
-                          rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
-                            && duration(self) <= duration('596h')
-                      server:
-                        default: 30m
-                        description: Member inactivity timeout on an established connection.
-                        maxLength: 32
-                        type: string
-                        x-kubernetes-validations:
-                        - message: must be a duration between 100ms and 596h, such as 30m
-                          rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('100ms')
-                            && duration(self) <= duration('596h')
-                    type: object
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .service.type
@@ -6900,8 +6868,8 @@ spec:
                             description: 'Path of the file, relative to the store''s prefix or directory.
 
 
-                              The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines
-                              the format.'
+                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
+                              content determines the format.'
                             maxLength: 253
                             pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
                             type: string
@@ -7529,8 +7497,8 @@ spec:
                             description: 'Path of the file, relative to the store''s prefix or directory.
 
 
-                              The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines
-                              the format.'
+                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
+                              content determines the format.'
                             maxLength: 253
                             pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
                             type: string

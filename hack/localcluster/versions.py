@@ -41,6 +41,9 @@ PAUSE: Final = "3.10.2"
 
 #: A client of etcd's JSON gateway, for tests.
 PATRONI: Final = "4.1.5"
+#: Client libraries for the tests of the proxy. python-etcd3 was generated for protobuf 3, and needs that version.
+PYTHON_ETCD_CLIENTS: Final = ("etcd3gw==2.7.0", "etcd3==0.12.0", "protobuf==3.20.3")
+NODE_ETCD3: Final = "1.1.2"
 #: An S3 server with versioning and Object Lock, for backup tests.
 SEAWEEDFS: Final = "4.18"
 #: The emulator of Azure Storage for backup tests, and the Node.js that runs it.

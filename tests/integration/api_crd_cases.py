@@ -221,11 +221,6 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.tls",
         "renewBefore must be shorter than certificateDuration",
     ),
-    "timeout too long": (
-        {"proxy": {"timeouts": {"client": "600h"}}},
-        "spec.proxy.timeouts.client",
-        "must be a duration between 100ms and 596h",
-    ),
     "a load balancer without a proxy": (
         {"proxy": {"enabled": False, "service": {"type": "LoadBalancer"}}},
         "spec.proxy.service.type",

@@ -102,17 +102,43 @@ def seaweedfs(progress: Progress) -> Path:
     return conda.ensure_prefix({"seaweedfs": versions.SEAWEEDFS}, progress) / "bin" / "weed"
 
 
-def azurite(progress: Progress) -> list[Path]:
-    """Return the command that starts Azurite's Blob service."""
-    prefix = conda.ensure_prefix({"nodejs": versions.NODEJS}, progress)
-    nodejs = prefix / "bin" / "node"
+def python_etcd_clients(progress: Progress) -> Path:
+    """Return a directory for PYTHONPATH with etcd3gw and python-etcd3, for the running Python version."""
 
     def install(target: Path) -> None:
-        with progress.step(f"Installing Azurite {versions.AZURITE} from npm", estimate=60):
-            npm = [str(nodejs), str(prefix / "bin" / "npm"), "install", "--ignore-scripts", "--no-audit", "--no-fund"]
-            run([*npm, "--prefix", target, f"azurite@{versions.AZURITE}"], log=log_file("azurite"))
+        with progress.step("Installing etcd3gw and python-etcd3 from PyPI", estimate=20):
+            run([*PIP_INSTALL, "--target", target, *versions.PYTHON_ETCD_CLIENTS], log=log_file("python-etcd-clients"))
 
-    return [nodejs, entry("azurite", versions.AZURITE, install) / "node_modules" / ".bin" / "azurite-blob"]
+    return entry("python-etcd-clients", digest(*versions.PYTHON_ETCD_CLIENTS, sys.version), install)
+
+
+def nodejs(progress: Progress) -> Path:
+    """Return the Node.js binary."""
+    return conda.ensure_prefix({"nodejs": versions.NODEJS}, progress) / "bin" / "node"
+
+
+def node_modules(package: str, version: str, progress: Progress) -> Path:
+    """Return a directory for NODE_PATH with an npm package and its dependencies."""
+    program = nodejs(progress)
+
+    def install(target: Path) -> None:
+        with progress.step(f"Installing {package} {version} from npm", estimate=60):
+            npm = [
+                str(program),
+                str(program.with_name("npm")),
+                "install",
+                "--ignore-scripts",
+                "--no-audit",
+                "--no-fund",
+            ]
+            run([*npm, "--prefix", target, f"{package}@{version}"], log=log_file(package))
+
+    return entry(package, version, install) / "node_modules"
+
+
+def azurite(progress: Progress) -> list[Path]:
+    """Return the command that starts Azurite's Blob service."""
+    return [nodejs(progress), node_modules("azurite", versions.AZURITE, progress) / ".bin" / "azurite-blob"]
 
 
 def containerd(progress: Progress) -> Path:

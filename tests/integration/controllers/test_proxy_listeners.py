@@ -11,12 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.controllers.cluster.resources import haproxy
-from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, Names
-from localcluster.build import artifacts
+from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT
+from integration.haproxy_process import NAMES, copy_image
 from localcluster.build.haproxy import PROGRAM
-from localcluster.progress import Progress
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="Network namespaces require root.")]
 
@@ -46,10 +44,8 @@ def disable_ipv6() -> None:
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
     """The file system of the HAProxy image, with the generated configuration."""
-    folder = tmp_path / "root"
-    subprocess.run(["cp", "--archive", artifacts.ensure_haproxy_root(Progress()), folder], check=True)
-    names = Names(name="a", namespace="ns", domain="cluster.local")
-    (folder / "haproxy.cfg").write_text(haproxy.haproxy_config(names, ProxySpec()))
+    folder = copy_image(tmp_path)
+    (folder / "haproxy.cfg").write_text(haproxy.haproxy_config(NAMES))
     (folder / "etc" / "resolv.conf").write_text("nameserver 127.0.0.1\n")
     (folder / "dev").mkdir(exist_ok=True)
     (folder / "dev" / "null").touch()  # The daemon redirects its output there.

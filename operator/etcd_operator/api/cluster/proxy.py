@@ -5,23 +5,9 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import Field, WithJsonSchema
 
 from etcd_operator.api.base import CIDR, SET, ApiModel, Rule
-from etcd_operator.api.cel import duration_between
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.limits import string_map_schema
 from etcd_operator.api.pods import IMAGE_PATTERN, PodTemplate, UserPodTemplate
-from etcd_operator.api.units import Duration
-
-#: HAProxy fails to start with a timeout above 2^31 ms.
-_TIMEOUT_RULE = duration_between("100ms", "596h", "30m")
-
-
-class ProxyTimeouts(ApiModel):
-    """Connection timeouts of the proxy."""
-
-    client: Annotated[Duration, _TIMEOUT_RULE] = Duration("30m")
-    """Client inactivity timeout. A watch without events can reach it, in which case etcd clients reconnect."""
-    server: Annotated[Duration, _TIMEOUT_RULE] = Duration("30m")
-    """Member inactivity timeout on an established connection."""
 
 
 class ProxyService(ApiModel):
@@ -68,6 +54,9 @@ class ProxySpec(ApiModel):
 
     The proxy passes TLS through and routes each new connection to a member that serves linearizable reads. It discovers
     members through DNS, so membership changes need no reload and do not interrupt connections to other members.
+
+    The proxy never closes a connection for being idle. It closes the connections of a failed member, and those whose
+    peer has not responded for two minutes.
     """
 
     rules: ClassVar[tuple[Rule, ...]] = (
@@ -94,8 +83,6 @@ class ProxySpec(ApiModel):
 
     The proxy uses the pull secrets in spec.image.pullSecrets. To change its pull policy, use podTemplate.
     """
-    timeouts: ProxyTimeouts = Field(default_factory=ProxyTimeouts)
-    """Connection timeouts of the proxy."""
     resources: ResourceRequirements = ResourceRequirements(requests={"cpu": "50m", "memory": "64Mi"})
     """Compute resources of each proxy. 1,000 connections use about 40 MiB of memory."""
     pod_template: UserPodTemplate = Field(default_factory=PodTemplate)

@@ -499,7 +499,7 @@ spec:
                               description: |-
                                 Path of the file, relative to the store's prefix or directory.
 
-                                The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+                                The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
                               type: string
                               maxLength: 253
                               pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
@@ -979,7 +979,7 @@ spec:
                               description: |-
                                 Path of the file, relative to the store's prefix or directory.
 
-                                The file can be uncompressed, or compressed with gzip, zstd or zip. Its content determines the format.
+                                The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
                               type: string
                               maxLength: 253
                               pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$

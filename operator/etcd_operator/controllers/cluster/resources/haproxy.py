@@ -2,9 +2,11 @@
 
 TLS passes through, so the proxy holds no keys. It discovers members through DNS SRV records, so a membership change
 needs no reload. It checks etcd's /readyz (a linearizable read), so a member without a quorum gets no connections.
+
+There is no inactivity timeout. A watch can be silent for any time, and several client libraries do not resume one that
+was closed. The kernel detects dead peers instead.
 """
 
-from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, MAX_MEMBERS, METRICS_PORT, Names
 
 #: Serves /haproxy_stats, /metrics, /livez and /readyz.
@@ -25,6 +27,16 @@ MAX_FILE_DESCRIPTORS = 20000
 #: How long members keep their addresses during a DNS outage. TLS detects an address that was reassigned.
 DNS_HOLD_PERIOD = "1h"
 
+#: How long a peer may leave keepalive probes unanswered, and a client may leave data unacknowledged. Probes are sent
+#: only on an idle connection, so data needs its own limit (`tcp-ut`). Linux would otherwise retransmit for 15 minutes.
+DEAD_PEER_SECONDS = 120
+#: The time before the first keepalive probe, and between probes. It is below the idle timeouts of common load balancers
+#: and NAT gateways. Linux would otherwise send the first probe after two hours.
+KEEPALIVE_SECONDS = 30
+_KEEPALIVE_PROBES = DEAD_PEER_SECONDS // KEEPALIVE_SECONDS - 1
+#: How long a connection may be silent after one side has closed it. A live peer answers keepalive probes forever.
+HALF_CLOSED_SECONDS = 30
+
 #: Check intervals for a member that is up, changing state, or down. Every check by every proxy costs the member a
 #: linearizable read, which matters most when etcd is overloaded.
 _CHECKS = "inter 1s fastinter 500ms downinter 500ms"
@@ -38,12 +50,13 @@ def _bind(port: int) -> str:
     HAProxy exits if it binds the IPv6 wildcard on a kernel without IPv6. Only a dual-stack pod therefore uses it. The
     inner quotes protect the comma in the list of addresses.
     """
+    options = f"tcp-ut {DEAD_PEER_SECONDS}s"
     return f"""\
 .if streq("'${{{POD_IPS}}}'","${{{POD_IP}}}")
-  bind "${{{POD_IP}}}:{port}"
-  bind 127.0.0.1:{port}
+  bind "${{{POD_IP}}}:{port}" {options}
+  bind 127.0.0.1:{port} {options}
 .else
-  bind :::{port} v4v6
+  bind :::{port} v4v6 {options}
 .endif"""
 
 
@@ -72,9 +85,8 @@ frontend stats
 """
 
 
-def haproxy_config(names: Names, spec: ProxySpec) -> str:
+def haproxy_config(names: Names) -> str:
     """Build haproxy.cfg, which is the same for every proxy of the cluster."""
-    timeouts = spec.timeouts
     return f"""\
 global
   fd-hard-limit {MAX_FILE_DESCRIPTORS}
@@ -85,13 +97,20 @@ global
 defaults
   mode tcp
   option clitcpka
+  clitcpka-idle {KEEPALIVE_SECONDS}s
+  clitcpka-intvl {KEEPALIVE_SECONDS}s
+  clitcpka-cnt {_KEEPALIVE_PROBES}
   option srvtcpka
+  srvtcpka-idle {KEEPALIVE_SECONDS}s
+  srvtcpka-intvl {KEEPALIVE_SECONDS}s
+  srvtcpka-cnt {_KEEPALIVE_PROBES}
   # Retry on another member if one fails between health checks.
   option redispatch 1
   retries 3
   timeout connect 4s
-  timeout client {timeouts.client.milliseconds()}ms
-  timeout server {timeouts.server.milliseconds()}ms
+  # Idle connections stay open. HAProxy's warning about missing timeouts at startup is therefore expected.
+  timeout client-fin {HALF_CLOSED_SECONDS}s
+  timeout server-fin {HALF_CLOSED_SECONDS}s
   timeout check 2s
 
 resolvers kubernetes
@@ -120,7 +139,11 @@ frontend http
 
 
 def _backend(names: Names, name: str, checks: str) -> str:
-    """Build the backend for one member port, with a server slot for every possible member."""
+    """Build the backend for one member port, with a server slot for every possible member.
+
+    `tcp-ut` has no effect on a server whose address comes from DNS (observed with HAProxy 3.0). The health check closes
+    the connections of a dead member, also if they have unacknowledged data.
+    """
     return f"""\
 backend {name}
   balance roundrobin

@@ -58,7 +58,7 @@ def proxy_secret(applied: AppliedCluster, login: Login) -> Manifest | None:
 def proxy_config_map(applied: AppliedCluster) -> Manifest | None:
     if not applied.proxy.enabled:
         return None
-    data = {"haproxy.cfg": haproxy_config(applied.names, applied.proxy)}
+    data = {"haproxy.cfg": haproxy_config(applied.names)}
     return owned_object(applied, "ConfigMap", applied.names.proxy, data=data)
 
 

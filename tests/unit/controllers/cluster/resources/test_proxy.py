@@ -3,6 +3,9 @@
 import re
 from typing import Any
 
+import pytest
+
+from etcd_operator.controllers.cluster.resources import haproxy
 from etcd_operator.controllers.cluster.resources.haproxy import BACKENDS, haproxy_config
 from etcd_operator.controllers.cluster.resources.proxy import (
     Login,
@@ -14,9 +17,8 @@ from etcd_operator.controllers.cluster.resources.services import client_service
 from support.builders import NAMES, make_applied
 
 
-def config(**proxy: Any) -> list[str]:
-    applied = make_applied(proxy={"enabled": True, **proxy})
-    return [line.strip() for line in haproxy_config(NAMES, applied.proxy).splitlines()]
+def config() -> list[str]:
+    return [line.strip() for line in haproxy_config(NAMES).splitlines()]
 
 
 def pod(password: str = "known", **proxy: Any) -> Any:
@@ -25,9 +27,16 @@ def pod(password: str = "known", **proxy: Any) -> Any:
     return manifest["spec"]["template"]
 
 
-def test_timeouts_are_configurable() -> None:
-    assert {"timeout client 1800000ms", "timeout server 1800000ms"} <= set(config())
-    assert "timeout client 3600000ms" in config(timeouts={"client": "1h"})
+def test_only_the_stats_page_has_an_inactivity_timeout() -> None:
+    lines = config()
+    timeouts = {line.split()[1] for line in lines[: lines.index("frontend stats")] if line.startswith("timeout ")}
+    assert timeouts == {"connect", "check", "client-fin", "server-fin", "resolve", "retry"}
+
+
+def test_every_listener_limits_unacknowledged_data() -> None:
+    sockets = [line for line in config() if line.startswith("bind ")]
+    assert len(sockets) == 9
+    assert all("tcp-ut 120s" in line for line in sockets)
 
 
 def test_backends_have_seven_slots_with_readiness_checks() -> None:
@@ -73,9 +82,12 @@ def test_proxies_prefer_separate_nodes_then_zones() -> None:
     assert all(term["labelSelector"]["matchLabels"].items() <= labels for term in terms)
 
 
-def test_config_or_password_change_updates_pod_template() -> None:
-    changes: tuple[dict[str, Any], ...] = ({}, {"timeouts": {"client": "1h"}}, {"replicas": 3}, {"password": "another"})
-    assert len({str(pod(**change)["metadata"]["annotations"]) for change in changes}) == 3
+def test_config_or_password_change_updates_pod_template(monkeypatch: pytest.MonkeyPatch) -> None:
+    original = pod()["metadata"]["annotations"]
+    assert pod(replicas=3)["metadata"]["annotations"] == original
+    assert pod(password="another")["metadata"]["annotations"] != original
+    monkeypatch.setattr(haproxy, "KEEPALIVE_SECONDS", 1)
+    assert pod()["metadata"]["annotations"] != original
 
 
 def test_service_matches_spec() -> None:

@@ -68,7 +68,7 @@ def test_spec_change_with_the_same_rendering_restarts_nothing() -> None:
     "change",
     [
         lambda observed: with_spec(observed, proxy={"enabled": True, "image": "mirror/haproxy:3.2"}),
-        lambda observed: with_spec(observed, proxy={"enabled": True, "timeouts": {"client": "1h"}}),
+        lambda observed: with_spec(observed, proxy={"enabled": True, "resources": {"requests": {"cpu": "1"}}}),
         lambda observed: without(observed, "deployments", "a-proxy"),
         lambda observed: without(observed, "config_maps", "a-proxy"),
         lambda observed: edited(observed, "deployments", "a-proxy", lambda live: live["spec"].update(replicas=0)),

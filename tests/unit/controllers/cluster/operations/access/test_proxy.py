@@ -82,7 +82,7 @@ def test_user_and_password_are_generated_once() -> None:
 
 
 def test_proxy_change_restarts_no_member() -> None:
-    observed = with_spec(proxied(), proxy={**PROXY, "timeouts": {"client": "1h"}})
+    observed = with_spec(proxied(), proxy={**PROXY, "image": "mirror/haproxy:3.2"})
     assert names(plan_for(observed)) == ["ConfigMap a-proxy"]
     assert make_state(observed).pending == ()
 
