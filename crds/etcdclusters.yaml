@@ -3068,6 +3068,13 @@ spec:
                     forced:
                       description: Whether the rotation continues without those API servers.
                       type: boolean
+                    completedPhase:
+                      description: The current phase, once this cluster has completed it. EtcdClusters that serve
+                        one API server wait for each other before they begin the next phase.
+                      type: string
+                      enum:
+                        - Trust
+                        - Reissue
                 accessControl:
                   description: State of etcd's users and roles. Omitted unless the operator manages them.
                   type: object

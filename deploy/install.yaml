@@ -265,6 +265,60 @@ spec:
                 - Proxy
                 - Members
                 type: string
+              overrides:
+                description: 'Resources to store in other EtcdClusters (--etcd-servers-overrides), under the same
+                  prefix.
+
+
+                  All EtcdClusters of a binding need the same provided client CA or issuer, and the same spec.accessControl.enabled.
+                  Existing objects are not copied. Except for events, a change therefore waits for your consent;
+                  see status.moveID.'
+                items:
+                  description: A resource that the API server stores in another EtcdCluster.
+                  properties:
+                    clusterRef:
+                      description: EtcdCluster for the resource, in the same namespace as the one in spec.clusterRef.
+                      properties:
+                        name:
+                          description: Name of the object.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    resource:
+                      description: A built-in resource. The value events also covers events.k8s.io.
+                      enum:
+                      - events
+                      - leases.coordination.k8s.io
+                      - pods
+                      - nodes
+                      - configmaps
+                      - secrets
+                      - serviceaccounts
+                      - persistentvolumes
+                      - persistentvolumeclaims
+                      - endpoints
+                      - endpointslices.discovery.k8s.io
+                      - deployments.apps
+                      - replicasets.apps
+                      - statefulsets.apps
+                      - daemonsets.apps
+                      - controllerrevisions.apps
+                      - jobs.batch
+                      - cronjobs.batch
+                      - certificatesigningrequests.certificates.k8s.io
+                      type: string
+                  required:
+                  - resource
+                  - clusterRef
+                  type: object
+                maxItems: 8
+                type: array
+                x-kubernetes-list-map-keys:
+                - resource
+                x-kubernetes-list-type: map
               prefix:
                 default: /registry
                 description: 'Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
@@ -280,6 +334,14 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this ApiServerBinding and create another'
                   rule: self == oldSelf
+              sharePrefix:
+                default: false
+                description: 'Allow other bindings in this namespace to use the same prefix, so that their API servers
+                  share their objects.
+
+
+                  All of those bindings must set this field, and must have the same clusterRef and overrides.'
+                type: boolean
               stackedEtcd:
                 default: Keep
                 description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
@@ -397,6 +459,10 @@ spec:
             - fieldPath: .stackedEtcd
               message: may be Retire only with spec.target.kubeadm
               rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
+            - fieldPath: .overrides
+              message: 'must name other EtcdClusters than spec.clusterRef: remove the entry to store its resource
+                there'
+              rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
           status:
             description: Observed state of the binding.
             properties:
@@ -496,6 +562,10 @@ spec:
                       description: Value of --etcd-servers that the instance runs with.
                       maxLength: 4096
                       type: string
+                    etcdServersOverrides:
+                      description: Value of --etcd-servers-overrides that the instance runs with.
+                      maxLength: 4096
+                      type: string
                     name:
                       description: Name of the pod.
                       maxLength: 512
@@ -574,9 +644,53 @@ spec:
                       over.
                     type: boolean
                 type: object
+              moveID:
+                description: Present while a change of spec.overrides would hide existing objects. To accept that,
+                  set the annotation externaletcd.io/accept-data on the binding to this value. It changes after
+                  an edit of the spec or another problem.
+                maxLength: 512
+                type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
                 type: integer
+              overrides:
+                description: The EtcdClusters that the API server uses in addition to the one in spec.clusterRef.
+                items:
+                  description: An EtcdCluster that the API server uses for some resources.
+                  properties:
+                    etcdClusterID:
+                      description: ID of the etcd cluster that has these resources, like status.etcdClusterID.
+                      maxLength: 512
+                      type: string
+                    name:
+                      description: Name of the EtcdCluster.
+                      maxLength: 512
+                      type: string
+                    resources:
+                      description: The resources that are stored there. Empty while the last instances stop using
+                        the EtcdCluster.
+                      items:
+                        maxLength: 512
+                        type: string
+                      maxItems: 8
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    servers:
+                      description: The addresses of the EtcdCluster in --etcd-servers-overrides.
+                      items:
+                        maxLength: 512
+                        type: string
+                      maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - name
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               phase:
                 description: 'Summary of the state. Pending: waiting for a check or a dependency. RollingOut: not
                   all instances are updated and ready. Bound: all instances use the EtcdCluster. Manual: status.arguments
@@ -5306,6 +5420,13 @@ spec:
                 description: The client CA rotation that is in progress, if any. The Progressing condition reports
                   what it waits for.
                 properties:
+                  completedPhase:
+                    description: The current phase, once this cluster has completed it. EtcdClusters that serve
+                      one API server wait for each other before they begin the next phase.
+                    enum:
+                    - Trust
+                    - Reissue
+                    type: string
                   forced:
                     description: Whether the rotation continues without those API servers.
                     type: boolean

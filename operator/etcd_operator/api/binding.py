@@ -14,6 +14,7 @@ from etcd_operator.api.base import (
     ApiModel,
     Column,
     KindInfo,
+    LocalObjectReference,
     Rule,
     Time,
 )
@@ -108,6 +109,41 @@ class BindingTarget(ApiModel):
     """An API server that you configure yourself, such as a systemd unit. Use the flags in status.arguments."""
 
 
+#: kube-apiserver ignores an override for a custom or misspelled resource without an error, so the names are listed.
+OverridableResource = Literal[
+    "events",
+    "leases.coordination.k8s.io",
+    "pods",
+    "nodes",
+    "configmaps",
+    "secrets",
+    "serviceaccounts",
+    "persistentvolumes",
+    "persistentvolumeclaims",
+    "endpoints",
+    "endpointslices.discovery.k8s.io",
+    "deployments.apps",
+    "replicasets.apps",
+    "statefulsets.apps",
+    "daemonsets.apps",
+    "controllerrevisions.apps",
+    "jobs.batch",
+    "cronjobs.batch",
+    "certificatesigningrequests.certificates.k8s.io",
+]
+MAX_OVERRIDES = 8
+_BY_RESOURCE: dict[str, Any] = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["resource"]}
+
+
+class Override(ApiModel):
+    """A resource that the API server stores in another EtcdCluster."""
+
+    resource: OverridableResource
+    """A built-in resource. The value events also covers events.k8s.io."""
+    cluster_ref: LocalObjectReference
+    """EtcdCluster for the resource, in the same namespace as the one in spec.clusterRef."""
+
+
 _HEX_ID = Field(min_length=1, max_length=16, pattern="^[0-9a-f]+$")
 
 
@@ -181,6 +217,11 @@ class ApiServerBindingSpec(ApiModel):
             "may be Retire only with spec.target.kubeadm",
             field_path=".stackedEtcd",
         ),
+        Rule(
+            "!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)",
+            "must name other EtcdClusters than spec.clusterRef: remove the entry to store its resource there",
+            field_path=".overrides",
+        ),
     )
 
     cluster_ref: ClusterReference
@@ -193,6 +234,17 @@ class ApiServerBindingSpec(ApiModel):
     """Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd cluster. Immutable.
 
     If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under this prefix.
+    """
+    share_prefix: bool = False
+    """Allow other bindings in this namespace to use the same prefix, so that their API servers share their objects.
+
+    All of those bindings must set this field, and must have the same clusterRef and overrides.
+    """
+    overrides: Annotated[tuple[Override, ...], Field(max_length=MAX_OVERRIDES, json_schema_extra=_BY_RESOURCE)] = ()
+    """Resources to store in other EtcdClusters (--etcd-servers-overrides), under the same prefix.
+
+    All EtcdClusters of a binding need the same provided client CA or issuer, and the same spec.accessControl.enabled.
+    Existing objects are not copied. Except for events, a change therefore waits for your consent; see status.moveID.
     """
     accept_different_data: bool = False
     """Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
@@ -237,8 +289,23 @@ class InstanceStatus(ApiModel):
     """Whether the running process was seen using the EtcdCluster. A hosted API server must renew its lease there."""
     etcd_servers: LongText | None = None
     """Value of --etcd-servers that the instance runs with."""
+    etcd_servers_overrides: LongText | None = None
+    """Value of --etcd-servers-overrides that the instance runs with."""
     since: Time | None = None
     """Time at which the instance started with this value of --etcd-servers."""
+
+
+class OverrideStatus(ApiModel):
+    """An EtcdCluster that the API server uses for some resources."""
+
+    name: ShortText
+    """Name of the EtcdCluster."""
+    resources: Annotated[tuple[ShortText, ...], Truncated(MAX_OVERRIDES), Field(json_schema_extra=ATOMIC)] = ()
+    """The resources that are stored there. Empty while the last instances stop using the EtcdCluster."""
+    servers: Annotated[tuple[ShortText, ...], Truncated(32), Field(json_schema_extra=ATOMIC)] = ()
+    """The addresses of the EtcdCluster in --etcd-servers-overrides."""
+    etcd_cluster_id: Annotated[ShortText | None, Field(alias="etcdClusterID")] = None
+    """ID of the etcd cluster that has these resources, like status.etcdClusterID."""
 
 
 class StrayWrites(ApiModel):
@@ -308,6 +375,14 @@ class ApiServerBindingStatus(ResourceStatus):
     """
     arguments: Annotated[tuple[LongText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
     """Flags that configure kube-apiserver to use the EtcdCluster."""
+    overrides: Annotated[
+        tuple[OverrideStatus, ...], Truncated(4 * MAX_OVERRIDES), Field(json_schema_extra=BY_NAME)
+    ] = ()
+    """The EtcdClusters that the API server uses in addition to the one in spec.clusterRef."""
+    move_id: Annotated[ShortText | None, Field(alias="moveID")] = None
+    """Present while a change of spec.overrides would hide existing objects. To accept that, set the annotation
+    externaletcd.io/accept-data on the binding to this value. It changes after an edit of the spec or another problem.
+    """
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
     current_etcd: Literal["Unknown"] | None = None

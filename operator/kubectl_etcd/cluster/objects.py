@@ -10,8 +10,9 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.etcd.model import TLSIdentity
-from etcd_operator.core.kube.names import GROUP, MANAGER, Manifest, cluster_of_binding, selector_labels
+from etcd_operator.core.kube.names import GROUP, MANAGER, Manifest, selector_labels
 from etcd_operator.core.kube.views import Pod, Secret
 from kubectl_etcd.cluster.kubectl import Kubectl, selector
 from kubectl_etcd.errors import CommandError
@@ -71,7 +72,7 @@ def list_for(kubectl: Kubectl, kind: type[R], cluster: str) -> list[R]:
 def binding_manifests(kubectl: Kubectl, namespace: str, cluster: tuple[str, str]) -> list[Manifest]:
     """Return the ApiServerBindings in `namespace` that use the cluster with this namespace and name."""
     found = kubectl.items(resource_name(ApiServerBinding), f"--namespace={namespace}")
-    return [raw for raw in found if cluster_of_binding(raw) == cluster]
+    return [raw for raw in found if cluster in clusters_of_binding(raw)]
 
 
 def member_pods(kubectl: Kubectl, cluster: str) -> list[Pod]:

@@ -15,6 +15,7 @@ from etcd_operator.clients.etcd.keyspace import StorageConfig, check_read_access
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.etcd_checks import check_data, describe_endpoints, unreachable_problem
+from etcd_operator.core.apiserver.overrides import EVENTS, container_overrides
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import container, host_path
 from etcd_operator.core.apiserver.task import BOUND_BY, Cutover, Task
@@ -101,12 +102,24 @@ def check_switch(
             if not trusted:
                 raise
     probe = prober(target, current)
-    _check_cluster_ids(task, probe.target_ids)
+    _check_cluster_ids(task.cluster_id, probe.target_ids)
     assume_same_etcd = trusted and not probe.current_ids
     same_etcd = assume_same_etcd or (probe.same_cluster and same_prefix)
     _check_reachable(target, probe.target_errors, same_etcd=same_etcd and bool(task.cluster_id))
     if current is not None and not same_etcd:
         _check_same_data(current, probe)
+    _check_overrides(task, pod, desired, target, prober)
+
+
+def _check_overrides(task: Task, pod: Manifest, desired: Manifest, target: StorageConfig, prober: EtcdProber) -> None:
+    """Require that the etcd of each override responds with its expected ID. The controller decides about the data."""
+    current = container_overrides(container(pod, task.container))
+    for resource, servers in container_overrides(container(desired, task.container)).items():
+        override = replace(target, servers=servers)
+        probe = prober(override, None)
+        _check_cluster_ids(task.override_cluster_ids.get(resource, ""), probe.target_ids)
+        is_in_use = not set(servers).isdisjoint(current.get(resource, ()))
+        _check_reachable(override, probe.target_errors, same_etcd=is_in_use)
 
 
 def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFiles, prober: EtcdProber) -> None:
@@ -118,6 +131,18 @@ def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFil
     """
     original = storage_config_with_tls(task, desired, files)
     current = storage_config_with_tls(task, pod, files)
+    _check_same_etcd(original, current, prober)
+    original_overrides = container_overrides(container(desired, task.container))
+    current_overrides = container_overrides(container(pod, task.container))
+    for resource in sorted({*original_overrides, *current_overrides} - {EVENTS}):
+        _check_same_etcd(
+            replace(original, servers=original_overrides.get(resource, original.servers)),
+            replace(current, servers=current_overrides.get(resource, current.servers)),
+            prober,
+        )
+
+
+def _check_same_etcd(original: StorageConfig, current: StorageConfig, prober: EtcdProber) -> None:
     probe = prober(original, current)
     if probe.same_cluster and original.prefix == current.prefix:
         return
@@ -136,7 +161,7 @@ def check_standby(
 ) -> None:
     """Raise `RefusedError` unless all endpoints respond, and belong to the source and the target of the migration."""
     target_probe = prober(target, None)
-    _check_cluster_ids(task, target_probe.target_ids)
+    _check_cluster_ids(task.cluster_id, target_probe.target_ids)
     _check_reachable(target, target_probe.target_errors, same_etcd=False)
     source_probe = prober(source, None)
     _check_reachable(source, source_probe.target_errors, same_etcd=False)
@@ -195,13 +220,13 @@ def _read_flag_file(task: Task, pod: Manifest, flag: str, path: str, files: Node
     return content
 
 
-def _check_cluster_ids(task: Task, ids: Mapping[str, str]) -> None:
+def _check_cluster_ids(expected_id: str, ids: Mapping[str, str]) -> None:
     """Check the cluster IDs. Another etcd with a certificate for the same node may have taken over a node port."""
-    others = {server: cluster_id for server, cluster_id in ids.items() if cluster_id != task.cluster_id}
-    if task.cluster_id and others:
+    others = {server: cluster_id for server, cluster_id in ids.items() if cluster_id != expected_id}
+    if expected_id and others:
         raise RefusedError(
             Reason.CLUSTER_ID_MISMATCH,
-            f"Expected etcd cluster ID {task.cluster_id}, but found another cluster at {describe_endpoints(others)}."
+            f"Expected etcd cluster ID {expected_id}, but found another cluster at {describe_endpoints(others)}."
             " Check which Services use these ports.",
         )
 

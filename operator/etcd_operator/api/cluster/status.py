@@ -158,6 +158,10 @@ class ClientCARotation(ApiModel):
     """
     forced: bool = False
     """Whether the rotation continues without those API servers."""
+    completed_phase: Literal["Trust", "Reissue"] | None = None
+    """The current phase, once this cluster has completed it. EtcdClusters that serve one API server wait for each other
+    before they begin the next phase.
+    """
 
 
 class VolumeReplacement(ApiModel):

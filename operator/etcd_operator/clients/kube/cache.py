@@ -26,6 +26,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList, is_left_out
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, OWN_KINDS, SECRETS, Resource
+from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.budget import count_values
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
@@ -37,7 +38,6 @@ from etcd_operator.core.kube.names import (
     MANAGER,
     PURPOSE_LABEL,
     Manifest,
-    cluster_of_binding,
 )
 
 #: Limit for the JSON of one object. The operator's own objects have about 10 KiB, but anyone can set its labels.
@@ -233,7 +233,7 @@ class WatchCache:
         same_target_as: Manifest | None = None,
         refresh: bool,
     ) -> ListedBindings:
-        """List the ApiServerBindings that reference an EtcdCluster.
+        """List the ApiServerBindings that reference an EtcdCluster, as their main one or in an override.
 
         A namespace whose bindings are too large or forbidden is reported in the result, and does not cause an error.
 
@@ -490,9 +490,7 @@ def _index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
         _label_term({key: labels[key] for key in keys}) for keys in INDEXED_LABELS if all(key in labels for key in keys)
     ]
     if resource == APISERVERBINDINGS:
-        terms += (
-            [_OVERSIZED_TERM] if TOO_LARGE in raw else [_cluster_term(cluster_of_binding(raw)), *_target_terms(raw)]
-        )
+        terms += [_OVERSIZED_TERM] if TOO_LARGE in raw else _binding_terms(raw)
     uid = (raw["metadata"].get("annotations") or {}).get(CLIENT_UID)
     if resource == SECRETS and uid:
         terms.append(_copy_term((labels.get(CLIENT_NAMESPACE, ""), labels.get(CLIENT_CLUSTER, "")), uid))
@@ -507,6 +505,10 @@ def _copy_term(cluster: Location, uid: str) -> str:
 def _label_term(labels: Mapping[str, str]) -> str:
     keys = tuple(sorted(labels))
     return f"{INDEXED_LABELS.index(keys)}:{'/'.join(labels[key] for key in keys)}"
+
+
+def _binding_terms(binding: Manifest) -> list[str]:
+    return [*map(_cluster_term, clusters_of_binding(binding)), *_target_terms(binding)]
 
 
 def _target_terms(binding: Manifest) -> list[str]:

@@ -15,7 +15,15 @@ from etcd_operator.controllers.binding.observe.drift import DriftHistory
 from etcd_operator.controllers.binding.observe.history import TemplateHistory
 from etcd_operator.controllers.binding.observe.leases import LeaseReader, LeaseWatch, ProcessKey
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.plan import deletion, migration, renewal, rules, served_data, stray_writes
+from etcd_operator.controllers.binding.plan import (
+    deletion,
+    migration,
+    overrides,
+    renewal,
+    rules,
+    served_data,
+    stray_writes,
+)
 from etcd_operator.controllers.binding.plan.configuration import Missing, plan_configuration, plan_restart
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_object
 from etcd_operator.controllers.binding.state import client_config
@@ -28,6 +36,7 @@ from etcd_operator.controllers.binding.status import (
     has_changed,
     status_events,
 )
+from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import BINDING_FINALIZER, Manifest
@@ -91,7 +100,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if memory.needs_live_read or has_migration(raw):
             return None
         observed = await self._observe(memory, raw, refresh=False)
-        if served_data.record_to_write(observed) or plan_restart(observed) or _must_mark_tenant(memory, observed):
+        record_steps, observed = served_data.update_records(observed)
+        if record_steps or plan_restart(observed) or _must_mark_tenant(memory, observed):
             return None
         desired = client_config.desired_client_config(observed)
         plan = BindingPlan(problem=rules.find_problem(observed, desired))
@@ -109,9 +119,9 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         desired = client_config.desired_client_config(observed)
         rejection = None
         try:
-            if record := served_data.record_to_write(observed):
-                await self._execute(memory, observed, served_data.write_record(observed, record))
-                observed = replace(observed, data_record=record)
+            record_steps, updated = served_data.update_records(observed)
+            await self._execute(memory, observed, record_steps)
+            observed = updated
             if restart := plan_restart(observed):
                 await self._execute(memory, observed, restart.steps)
                 memory.drift.record(observed, restart, self._clock.monotonic())
@@ -121,7 +131,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
                     return Result(requeue_after=0.0)
                 rejection = restart.problem
             if _must_mark_tenant(memory, observed):
-                await self._execute(memory, observed, served_data.mark_tenant(observed, observed.data_record))
+                await self._execute(memory, observed, served_data.mark_tenants(observed))
                 memory.is_tenant_marked = True
         except RejectedError as rejected:
             rejection = rejected.problem
@@ -168,6 +178,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""
         observed = await self._observer.observe(raw, self._clock.now(), refresh=refresh)
         desired = client_config.desired_client_config(observed)
+        if desired is not None and observed.binding.spec.target.kubeadm is None:
+            observed = await self._with_move_checks(observed, desired)
         return replace(
             observed,
             leases=await self._leases.read(observed, desired, memory.lease_watches, self._clock.monotonic()),
@@ -175,6 +187,15 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             drift=memory.drift.summarize(observed, self._clock.monotonic()),
             operator_namespace=self._context.settings.lease_namespace,
         )
+
+    async def _with_move_checks(self, observed: Observation, desired: EtcdClientConfig) -> Observation:
+        """If a move would need consent, find out whether it could run now, and whether there are objects to hide."""
+        problem = rules.find_problem(observed, desired) if overrides.resources_to_accept(observed) else None
+        if problem is None or problem.reason != Reason.MOVE_NOT_ACCEPTED:
+            return observed
+        if overrides.is_new_api_server(observed):
+            observed = replace(observed, empty_resources=await self._observer.find_empty_resources(observed, desired))
+        return replace(observed, probe_errors=await self._observer.probe_endpoints(observed, desired))
 
     async def _execute(self, memory: BindingMemory, observed: Observation, steps: Iterable[Step]) -> None:
         """Send the steps in order. Raises `RejectedError` or `KubeError`."""
@@ -309,8 +330,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         return self._next_poll(memory, observed, is_blocked=plan.problem is not None)
 
     async def _publish(self, memory: BindingMemory, observed: Observation, status: ApiServerBindingStatus) -> None:
-        reference = observed.binding.spec.cluster_ref
-        self._set_dependencies(memory, Key("EtcdCluster", reference.namespace or memory.key.namespace, reference.name))
+        self._set_dependencies(memory, *(Key("EtcdCluster", *cluster) for cluster in clusters_of_binding(observed.raw)))
         events = status_events(observed, status)
         await self._write_status(memory.key, observed.raw, status, events, is_due=has_changed(status, observed))
 

@@ -13,19 +13,26 @@ from etcd_operator.api.binding import (
     BindingPhase,
     InstanceStatus,
     MigrationNodeStatus,
+    OverrideStatus,
     StrayWrites,
 )
-from etcd_operator.controllers.binding.plan import stray_writes
+from etcd_operator.controllers.binding.plan import overrides, stray_writes
 from etcd_operator.controllers.binding.plan.field_managers import describe_disagreement
 from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
-from etcd_operator.controllers.binding.plan.rules import holds_reservation
-from etcd_operator.controllers.binding.plan.served_data import check_same_data
+from etcd_operator.controllers.binding.plan.rules import holds_reservation, is_using_prefix
+from etcd_operator.controllers.binding.plan.served_data import has_other_data
 from etcd_operator.controllers.binding.plan.steps import BindingPlan
-from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, was_applied, workload_patch
+from etcd_operator.controllers.binding.state.client_config import (
+    EtcdClientConfig,
+    published_servers,
+    was_applied,
+    workload_patch,
+)
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.core.apiserver.overrides import LEASES
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
 from etcd_operator.core.kube.conditions import (
     ConditionState,
@@ -39,6 +46,9 @@ from etcd_operator.core.kube.conditions import (
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import certificate_digest
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, list_names, sentences
+
+#: The problems that the user resolves in order to switch the API server.
+_SWITCH_REASONS = COMPARISON_REASONS | {Reason.COMPARISON_FAILED, Reason.MOVE_NOT_ACCEPTED}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,22 +75,22 @@ def _evaluate(
         # With TargetConflict, the instances are bound by the other binding.
         is_bound = desired and total and ready == total and problem.reason != Reason.TARGET_CONFLICT
         is_bound = is_bound and all(instance.bound and instance.verified for instance in instances if instance.ready)
-        bound: Status = "True" if is_bound and not check_same_data(observed, desired) else "False"
+        bound: Status = "True" if is_bound and not has_other_data(observed) else "False"
         phase: BindingPhase = "Pending" if problem.transient else "Degraded"
         return _Report(phase, "Unknown" if observed.unreachable else bound, problem.reason, problem.message)
     if observed.binding.spec.target.manual is not None:
         message = "Configure the API server with status.arguments and the files of the Secret in status.secretName."
         return _Report("Manual", "Unknown", Reason.MANUAL, message)
-    cluster = cluster_name(observed)
+    cluster = " and ".join(map(cluster_name, observed.requested_clusters))
     progress = f"{ready} of {total} instances are ready and use {cluster}."
     if overdue := sorted(observed.leases.overdue):
         message = (
             f"Pod {list_names(overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
-            f" {cluster}, so it may use another etcd. Check that its image passes the arguments to kube-apiserver"
-            " unchanged, and that the feature gate APIServerIdentity is on."
+            f" {cluster_name(observed.cluster_for(LEASES))}, so it may use another etcd. Check that its image passes"
+            " the arguments to kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
         )
         return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
-    is_settled = not pending or _stays_bound(observed, desired)
+    is_settled = (not pending or _stays_bound(observed, desired)) and not _is_moving(observed)
     if is_settled and ready == total and all(instance.bound and instance.verified for instance in instances):
         message = progress if total else f"The API server is scaled to 0. It will use {cluster} when it starts."
         return _Report("Bound", "True", Reason.BOUND, sentences(message, note, describe_disagreement(observed)))
@@ -88,7 +98,14 @@ def _evaluate(
         message = f"Checking {cluster} before changing {target_name(observed.binding)}."
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
+    if not detail and _is_moving(observed):
+        detail = "Waiting for the pods with the previous overrides to stop. If this lasts, check their nodes."
     return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
+
+
+def _is_moving(observed: Observation) -> bool:
+    """Whether an instance, even a terminating one, may still write a resource to its previous etcd."""
+    return bool(overrides.unfinished_moves(observed))
 
 
 def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> bool:
@@ -239,6 +256,8 @@ def _status(
         etcd_cluster_id=observed.served_data.cluster_id if observed.served_data else None,
         current_etcd=_current_etcd(observed, problem),
         arguments=_arguments(observed, desired, problem),
+        overrides=_overrides(observed, desired, problem),
+        move_id=_move_id(observed, problem),
         instances=pods,
         conditions=conditions(
             states,
@@ -292,6 +311,35 @@ def _arguments(observed: Observation, desired: EtcdClientConfig | None, problem:
     if desired and problem is None:
         return desired.arguments
     return observed.binding.status.arguments if holds_reservation(observed) else ()
+
+
+def _overrides(
+    observed: Observation, desired: EtcdClientConfig | None, problem: Problem | None
+) -> tuple[OverrideStatus, ...]:
+    """List the further EtcdClusters that the API server uses or is about to. Like `_arguments`, this reserves them."""
+    if observed.cluster is None:
+        return observed.binding.status.overrides
+    placement = observed.served_data.overrides if observed.served_data else {}
+    entries = []
+    for override in observed.overrides:
+        name, served = override.cluster_name, override.served_data
+        if not override.resources:
+            servers = published_servers(override)
+        elif desired and problem is None:
+            servers = desired.override_servers[name]
+        else:
+            servers = published_servers(override) if is_using_prefix(override) else ()
+        resources = tuple(sorted(resource for resource, cluster in placement.items() if cluster == name))
+        if servers or resources or served:
+            cluster_id = served.cluster_id if served else None
+            entries.append(OverrideStatus(name=name, resources=resources, servers=servers, etcd_cluster_id=cluster_id))
+    return tuple(entries)
+
+
+def _move_id(observed: Observation, problem: Problem | None) -> str | None:
+    """Drop the ID during an unrelated problem, so that an accepted move does not run when that problem ends."""
+    is_part_of_switch = problem is None or problem.reason in _SWITCH_REASONS
+    return overrides.move_id(observed) if is_part_of_switch else None
 
 
 def _current_etcd(observed: Observation, problem: Problem | None) -> str | None:

@@ -85,14 +85,6 @@ def flags(container: Manifest) -> dict[str, str]:
     return values
 
 
-def overrides(container: Manifest) -> str | None:
-    """Return `--etcd-servers-overrides`, which stores some resources in a separate etcd, or None if it is unset.
-
-    Raises `UnreadableArgumentsError`.
-    """
-    return flags(container).get("etcd-servers-overrides") or None
-
-
 def split_servers(value: str) -> tuple[str, ...]:
     """Split the value of --etcd-servers into addresses."""
     return tuple(server.strip() for server in value.split(",") if server.strip())

@@ -9,18 +9,24 @@ namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so
 allows that namespace, or did so earlier. A *tenant marker* shows the latter. It is in the operator's namespace, which
 outlives the EtcdCluster's.
 
+An API server with overrides has one record for each EtcdCluster. That of the main cluster also says which resources
+are stored in the others.
+
 A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` is immutable and stays
 in Git, where it would reset the data at every later recreation. A *bootstrap marker* in the operator's namespace
 therefore names the EtcdCluster that had this `spec.bootstrap.from` first. It needs no binding.
 """
 
 import hashlib
+import re
 from collections.abc import Iterable, Mapping, Set
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, field
 from typing import Self
 
+from etcd_operator.api.binding import MAX_OVERRIDES
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX, PROGRAM
+from etcd_operator.core.apiserver.overrides import override_statuses
 from etcd_operator.core.kube.names import (
     ACCEPT_DATA,
     CLIENT_CLUSTER,
@@ -36,6 +42,7 @@ from etcd_operator.core.kube.views import KubeObject
 #: Limits a value from the ConfigMap, which users can edit, before it appears in a message or a status.
 _MAX_VALUE_CHARS = 256
 _RECORD_PREFIX = "etcd-data-"
+_OVERRIDE_ENTRY = re.compile("([a-z0-9.]{1,63})=([a-z0-9][a-z0-9-]{0,62})")
 _TENANT_KEY, _SOURCE_KEY, _UID_KEY = "tenantNamespace", "bootstrapSource", "etcdClusterUID"
 
 
@@ -85,12 +92,16 @@ class ServedData:
         former_cluster_ids: The IDs that this EtcdCluster had before. They do not include the source of the backup that
             it was created from, or else a `spec.bootstrap.from` that stays in Git would reset the data unnoticed.
         stale_pods: UIDs of the pods that ran before the user accepted other data. They still cache the old objects.
+        overrides: The name of the EtcdCluster for each resource that is not stored in this one.
+        moving_resources: The resources whose last move some instances have not followed yet.
     """
 
     api_server: ApiServer
     cluster_id: str
     former_cluster_ids: frozenset[str] = frozenset()
     stale_pods: frozenset[str] = frozenset()
+    overrides: Mapping[str, str] = field(default_factory=dict)
+    moving_resources: frozenset[str] = frozenset()
 
     @classmethod
     def from_config_map(cls, config_map: KubeObject) -> Self:
@@ -112,13 +123,19 @@ class ServedData:
             cluster_id=value("clusterID") or "unknown",
             former_cluster_ids=frozenset(str(data.get("formerClusterIDs", "")).split()),
             stale_pods=frozenset(str(data.get("stalePods", "")).split()),
+            overrides=dict(_OVERRIDE_ENTRY.findall(str(data.get("overrides", "")))[:MAX_OVERRIDES]),
+            moving_resources=frozenset(str(data.get("movingResources", "")).split()),
         )
 
     @classmethod
     def from_status(cls, binding: Manifest) -> Self | None:
         """Return the copy in the status of a raw ApiServerBinding, which counts if the ConfigMap was deleted."""
         cluster_id = (binding.get("status") or {}).get("etcdClusterID")
-        return cls(api_server=ApiServer.of(binding), cluster_id=cluster_id) if cluster_id else None
+        if not cluster_id:
+            return None
+        entries = override_statuses(binding).items()
+        overrides = {resource: cluster for cluster, entry in entries for resource in entry.get("resources") or ()}
+        return cls(api_server=ApiServer.of(binding), cluster_id=cluster_id, overrides=overrides)
 
     def to_config_map(self) -> Manifest:
         api_server = self.api_server
@@ -130,6 +147,8 @@ class ServedData:
             "clusterID": self.cluster_id,
             "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
             "stalePods": " ".join(sorted(self.stale_pods)),
+            "overrides": " ".join(f"{resource}={cluster}" for resource, cluster in sorted(self.overrides.items())),
+            "movingResources": " ".join(sorted(self.moving_resources)),
         }
         return _config_map(api_server.namespace, api_server.record_name, api_server.cluster, data)
 

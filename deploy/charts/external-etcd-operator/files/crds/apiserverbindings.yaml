@@ -82,6 +82,10 @@ spec:
                 - fieldPath: .stackedEtcd
                   message: may be Retire only with spec.target.kubeadm
                   rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
+                - fieldPath: .overrides
+                  message: 'must name other EtcdClusters than spec.clusterRef: remove the entry to store its resource
+                    there'
+                  rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
               properties:
                 clusterRef:
                   description: EtcdCluster that the API server uses. Immutable.
@@ -124,6 +128,64 @@ spec:
                     - message: 'is immutable: delete this ApiServerBinding and create another'
                       rule: self == oldSelf
                   default: /registry
+                sharePrefix:
+                  description: |-
+                    Allow other bindings in this namespace to use the same prefix, so that their API servers share their objects.
+
+                    All of those bindings must set this field, and must have the same clusterRef and overrides.
+                  type: boolean
+                  default: false
+                overrides:
+                  description: |-
+                    Resources to store in other EtcdClusters (--etcd-servers-overrides), under the same prefix.
+
+                    All EtcdClusters of a binding need the same provided client CA or issuer, and the same spec.accessControl.enabled. Existing objects are not copied. Except for events, a change therefore waits for your consent; see status.moveID.
+                  type: array
+                  maxItems: 8
+                  x-kubernetes-list-map-keys:
+                    - resource
+                  x-kubernetes-list-type: map
+                  items:
+                    description: A resource that the API server stores in another EtcdCluster.
+                    type: object
+                    required:
+                      - resource
+                      - clusterRef
+                    properties:
+                      resource:
+                        description: A built-in resource. The value events also covers events.k8s.io.
+                        type: string
+                        enum:
+                          - events
+                          - leases.coordination.k8s.io
+                          - pods
+                          - nodes
+                          - configmaps
+                          - secrets
+                          - serviceaccounts
+                          - persistentvolumes
+                          - persistentvolumeclaims
+                          - endpoints
+                          - endpointslices.discovery.k8s.io
+                          - deployments.apps
+                          - replicasets.apps
+                          - statefulsets.apps
+                          - daemonsets.apps
+                          - controllerrevisions.apps
+                          - jobs.batch
+                          - cronjobs.batch
+                          - certificatesigningrequests.certificates.k8s.io
+                      clusterRef:
+                        description: EtcdCluster for the resource, in the same namespace as the one in spec.clusterRef.
+                        type: object
+                        required:
+                          - name
+                        properties:
+                          name:
+                            description: Name of the object.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
                 acceptDifferentData:
                   description: |-
                     Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
@@ -417,6 +479,50 @@ spec:
                   items:
                     type: string
                     maxLength: 4096
+                overrides:
+                  description: The EtcdClusters that the API server uses in addition to the one in spec.clusterRef.
+                  type: array
+                  maxItems: 32
+                  x-kubernetes-list-map-keys:
+                    - name
+                  x-kubernetes-list-type: map
+                  items:
+                    description: An EtcdCluster that the API server uses for some resources.
+                    type: object
+                    required:
+                      - name
+                    properties:
+                      name:
+                        description: Name of the EtcdCluster.
+                        type: string
+                        maxLength: 512
+                      resources:
+                        description: The resources that are stored there. Empty while the last instances stop using
+                          the EtcdCluster.
+                        type: array
+                        maxItems: 8
+                        x-kubernetes-list-type: atomic
+                        items:
+                          type: string
+                          maxLength: 512
+                      servers:
+                        description: The addresses of the EtcdCluster in --etcd-servers-overrides.
+                        type: array
+                        maxItems: 32
+                        x-kubernetes-list-type: atomic
+                        items:
+                          type: string
+                          maxLength: 512
+                      etcdClusterID:
+                        description: ID of the etcd cluster that has these resources, like status.etcdClusterID.
+                        type: string
+                        maxLength: 512
+                moveID:
+                  description: Present while a change of spec.overrides would hide existing objects. To accept that,
+                    set the annotation externaletcd.io/accept-data on the binding to this value. It changes after
+                    an edit of the spec or another problem.
+                  type: string
+                  maxLength: 512
                 instances:
                   description: Status of each kube-apiserver pod.
                   type: array
@@ -452,6 +558,10 @@ spec:
                         type: boolean
                       etcdServers:
                         description: Value of --etcd-servers that the instance runs with.
+                        type: string
+                        maxLength: 4096
+                      etcdServersOverrides:
+                        description: Value of --etcd-servers-overrides that the instance runs with.
                         type: string
                         maxLength: 4096
                       since:

@@ -7,10 +7,11 @@ from datetime import datetime
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.controllers.binding.observe.destinations import Destinations, desired_storage
-from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, desired_servers
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import LeaseEvidence, Observation
 from etcd_operator.core.apiserver.leases import lease_key_prefixes, lease_keys
+from etcd_operator.core.apiserver.overrides import LEASES
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.kube.views import Pod
@@ -55,7 +56,7 @@ class LeaseReader:
         if not pods or desired is None:
             return LeaseEvidence()
         try:
-            revision, written_at = await self._read_revisions(observed, desired)
+            revision, written_at = await self._read_revisions(observed)
         except EtcdError as error:
             for watch in watches.values():
                 watch.ready_since = None
@@ -74,9 +75,10 @@ class LeaseReader:
                 overdue.add(pod.name)
         return LeaseEvidence(renewed=frozenset(renewed), overdue=frozenset(overdue))
 
-    async def _read_revisions(self, observed: Observation, desired: EtcdClientConfig) -> tuple[int, dict[bytes, int]]:
+    async def _read_revisions(self, observed: Observation) -> tuple[int, dict[bytes, int]]:
         """Return etcd's revision, and the revision of each lease's last write. Raises `EtcdError`."""
-        resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
+        servers = desired_servers(observed.cluster_for(LEASES))
+        resolved = await self._destinations.resolve(servers, observed.binding.metadata.namespace)
         storage = desired_storage(observed, resolved)
         failure = next(iter((resolved.refused | resolved.unavailable).values()), "")
         for endpoint in storage.endpoints:
@@ -101,13 +103,13 @@ class LeaseReader:
 
 def _find_unverified_pods(observed: Observation, desired: EtcdClientConfig | None) -> dict[ProcessKey, Pod]:
     """Return the running pods of a workload that have the desired arguments, but no evidence yet."""
-    bootstrap = observed.cluster.status.bootstrap if observed.cluster else None
-    if observed.workload is None or bootstrap is None:
+    cluster_id = observed.cluster_for(LEASES).etcd_cluster_id
+    if observed.workload is None or not cluster_id:
         return {}
     pods = {}
     for pod in observed.pods:
         instance = describe_instance(observed, pod, desired)
         is_running = pod.is_ready or pod.container(observed.container_name).running is not None
         if instance.bound and not instance.verified and is_running and not pod.is_terminating:
-            pods[bootstrap.cluster_id, pod.name, instance.since] = pod
+            pods[cluster_id, pod.name, instance.since] = pod
     return pods

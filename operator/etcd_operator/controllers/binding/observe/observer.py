@@ -3,6 +3,7 @@
 import asyncio
 import base64
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
@@ -32,8 +33,15 @@ from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.apiserver.identity import client_secret_of
+from etcd_operator.core.apiserver.overrides import (
+    as_binding_of,
+    clusters_of_binding,
+    requested_overrides,
+    resource_key_prefix,
+)
 from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
-from etcd_operator.core.etcd.model import Comparison, TLSIdentity
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import Comparison, Endpoint, TLSIdentity
 from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
@@ -62,41 +70,68 @@ class Observer:
         """
         reader = self._context.kube if refresh else self._context.cache
         binding = ApiServerBinding.model_validate(raw)
-        namespace = binding.metadata.namespace
         workload, pods = await self._read_workload(binding)
         base = Observation(binding=binding, raw=raw, at=now, workload=workload, pods=pods)
         if binding.spec.target.kubeadm:
             base = await self._with_control_plane(base)
         if binding.metadata.deletion_timestamp and binding.migration is None:
             return base  # Finalization needs nothing else.
+        observed = await self._with_cluster(reader, base, refresh=refresh)
+        if observed.cluster is None:
+            return base
+        observed = await _with_record(reader, observed)
+        secret_copy = None
+        if client_config.is_cross_namespace(base):
+            secret_copy = await reader.get(SECRETS, binding.metadata.namespace, client_config.secret_name(base))
+        overrides = [
+            await _with_record(reader, await self._with_cluster(reader, override, refresh=refresh))
+            for override in _find_overrides(base, observed.served_data)
+        ]
+        return replace(
+            observed,
+            secret_copy=Secret.optional(secret_copy),
+            overrides=tuple(overrides),
+            host_addresses=await self._host_addresses() if refresh else frozenset(),
+        )
+
+    async def _with_cluster(self, reader: Reader, base: Observation, *, refresh: bool) -> Observation:
+        """Add one EtcdCluster with its client Secret and its other bindings, if it allows this binding."""
         cluster = await self._read_allowed_cluster(reader, base.binding_summary)
         if cluster is None:
             return base
-        reference = binding.spec.cluster_ref
-        cluster_namespace = reference.namespace or namespace
-        access = await reader.get(SECRETS, cluster_namespace, client_secret_of(cluster, raw))
-        secret_copy = None
-        if client_config.is_cross_namespace(base):
-            secret_copy = await reader.get(SECRETS, namespace, client_config.secret_name(base))
-        record = await reader.get(CONFIGMAPS, namespace, ApiServer.of(raw).record_name)
+        access = await reader.get(SECRETS, cluster["metadata"]["namespace"], client_secret_of(cluster, base.raw))
         related = await self._list_related_bindings(base, cluster, refresh=refresh)
         return replace(
             base,
             cluster=EtcdCluster.model_validate(cluster),
             client_secret_data=Secret(access).data if access else {},
-            secret_copy=Secret.optional(secret_copy),
-            data_record=ServedData.from_config_map(KubeObject(record)) if record else None,
-            record_config_map=KubeObject.optional(record),
             other_bindings=await self._find_competing_bindings(reader, base, cluster, related.items),
             unreadable_namespaces=frozenset(binding_namespaces(cluster)) & (related.oversized | related.forbidden),
-            host_addresses=await self._host_addresses() if refresh else frozenset(),
         )
 
     async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
         """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
+        errors: dict[str, str] = {}
+        for servers in (desired.servers, *desired.override_servers.values()):
+            resolved = await self._destinations.resolve(servers, observed.binding.metadata.namespace)
+            errors |= await keyspace.check_read_access(self._context.etcd, desired_storage(observed, resolved))
+            errors |= resolved.unavailable | resolved.refused
+        return errors
+
+    async def find_empty_resources(self, observed: Observation, desired: EtcdClientConfig) -> frozenset[str]:
+        """Return the resources in `spec.overrides` that are known to have no keys in the main EtcdCluster."""
         resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
-        errors = await keyspace.check_read_access(self._context.etcd, desired_storage(observed, resolved))
-        return {**errors, **resolved.unavailable, **resolved.refused}
+        storage = desired_storage(observed, resolved)
+        for endpoint in storage.endpoints:
+            with suppress(EtcdError):
+                resources = observed.requested_placement
+                return frozenset([name for name in resources if await self._is_empty(endpoint, storage.prefix, name)])
+        return frozenset()
+
+    async def _is_empty(self, endpoint: Endpoint, prefix: str, resource: str) -> bool:
+        start = resource_key_prefix(prefix, resource).encode()
+        page = await self._context.etcd.range(endpoint, start, start + b"\xff", limit=1, keys_only=True)
+        return not page.pairs
 
     async def compare_data(self, observed: Observation, desired: EtcdClientConfig) -> Comparison:
         """Compare the data in the API server's current etcd with the data in the desired etcd."""
@@ -174,7 +209,7 @@ class Observer:
         """Find the other bindings that use the same EtcdCluster or API servers, except those that are not allowed."""
         binding = observed.binding_summary
         competing = []
-        for other in map(BindingSummary.from_manifest, related):
+        for other in (BindingSummary.from_manifest(raw, binding.cluster) for raw in related):
             if (other.namespace, other.name) == (binding.namespace, binding.name):
                 continue
             if other.cluster == binding.cluster:
@@ -228,6 +263,33 @@ class Observer:
             for endpoint in endpoint_slice.get("endpoints") or ()
             for address in endpoint.get("addresses") or ()
         )
+
+
+async def _with_record(reader: Reader, observed: Observation) -> Observation:
+    """Add the record of the data that the API server uses in one EtcdCluster."""
+    record = await reader.get(CONFIGMAPS, observed.binding.metadata.namespace, ApiServer.of(observed.raw).record_name)
+    if record is None:
+        return observed
+    config_map = KubeObject(record)
+    return replace(observed, data_record=ServedData.from_config_map(config_map), record_config_map=config_map)
+
+
+def _find_overrides(base: Observation, served: ServedData | None) -> list[Observation]:
+    """Return an observation without its EtcdCluster for each override in the spec, the status or the record."""
+    if base.binding.migration is not None:
+        return []
+    requested, recorded = requested_overrides(base.raw), served.overrides if served else {}
+    established = {name for resource, name in recorded.items() if served and resource not in served.moving_resources}
+    names = {*(name for _, name in clusters_of_binding(base.raw)), *recorded.values()} - {base.cluster_name}
+    overrides = []
+    for name in sorted(names):
+        raw = as_binding_of(base.raw, name)
+        resources = tuple(resource for resource, cluster in requested.items() if cluster == name)
+        binding = ApiServerBinding.model_validate(raw)
+        overrides.append(
+            replace(base, raw=raw, binding=binding, resources=resources, is_established=name in established)
+        )
+    return overrides
 
 
 class _UnreadableFileError(Exception):

@@ -64,23 +64,26 @@ def _proceed(*steps: Step) -> BindingPlan:
 
 
 def _record_switch(observed: Observation) -> tuple[Step, ...]:
-    return served_data.write_record(observed, served_data.record_to_write(observed, is_switching=True))
+    steps, _ = served_data.update_records(observed, is_switching=True)
+    return steps
 
 
 def _plan_manual(observed: Observation, desired: EtcdClientConfig) -> BindingPlan | Missing:
     """Check the endpoints before the status publishes them."""
-    if observed.binding.status.arguments != desired.arguments:
+    if not client_config.is_published(observed, desired):
         if observed.probe_errors is None:
             return Missing.PROBE_ERRORS
         if problem := rules.find_etcd_problem(observed, observed.probe_errors, None):
             return BindingPlan(problem=problem)
-    return _proceed(*_record_switch(observed)) if observed.data_record is None else BindingPlan()
+    steps = _record_switch(observed)
+    return _proceed(*steps) if steps else BindingPlan()
 
 
 def _plan_workload(observed: Observation, desired: EtcdClientConfig) -> BindingPlan | Missing:
     patch = client_config.workload_patch(observed, desired)
     if patch is None:
-        return BindingPlan()
+        steps = _record_switch(observed)
+        return _proceed(*steps) if steps else BindingPlan()
     was_applied = client_config.was_applied(observed, desired) or observed.drift.applied_digest == desired.digest
     # A patch of only the annotations takes over from an earlier binding, unless this process has already sent it.
     is_drift = was_applied and ("spec" in patch or observed.drift.applied_digest == desired.digest)
@@ -89,7 +92,7 @@ def _plan_workload(observed: Observation, desired: EtcdClientConfig) -> BindingP
     if obstacle := _check_switch(observed):
         return BindingPlan(problem=obstacle) if isinstance(obstacle, Problem) else obstacle
     # Reserve the prefix in the status first. The next reconcile checks for other reservations before it patches.
-    if observed.binding.status.arguments != desired.arguments:
+    if not client_config.is_published(observed, desired):
         return _proceed(*_record_switch(observed))
     drifted_by = field_managers.manager_of_arguments(observed) if is_drift else ""
     return BindingPlan(
@@ -123,16 +126,25 @@ def _workload_events(
         message = f"Corrected the etcd arguments of {target}, which {drifted_by} had changed."
         event = Event(type="Warning", reason="DriftCorrected", message=message)
     else:
-        message = f"Set --etcd-servers={','.join(desired.servers)} on {target}."
+        message = f"Set {_describe_servers(desired)} on {target}."
         event = Event(type="Normal", reason="Configured", message=message)
     if warning := field_managers.describe_takeover(observed, patch):
         return event, Event(type="Warning", reason="ArgumentsShared", message=warning)
     return (event,)
 
 
+def _describe_servers(desired: EtcdClientConfig) -> str:
+    return " and ".join(argument for argument in desired.arguments if argument.startswith("--etcd-servers"))
+
+
 def _plan_nodes(observed: Observation, desired: EtcdClientConfig) -> BindingPlan:
     """Configure one node at a time, and kubeadm-config last. As for workloads, the status reserves the prefix first."""
-    step = stray_writes.check_consent(observed) or kubeadm.plan_node_step(observed, desired)
+    if missing_consent := stray_writes.check_consent(observed):
+        return BindingPlan(problem=missing_consent)
+    # Without overrides, the record waits for the first node, because its agent can still refuse the data.
+    if observed.overrides and (steps := _record_switch(observed)):
+        return _proceed(*steps)
+    step = kubeadm.plan_node_step(observed, desired)
     if isinstance(step, Problem):
         return BindingPlan(problem=step)
     if isinstance(step, BindingPlan):
@@ -149,7 +161,7 @@ def _run_node_step(step: AgentStep, desired: EtcdClientConfig) -> BindingPlan:
     plan = _proceed(step)
     match step:
         case StartAgent():
-            message = f"Setting --etcd-servers={','.join(desired.servers)} on node {step.node}."
+            message = f"Setting {_describe_servers(desired)} on node {step.node}."
             return replace(plan, events=(Event(type="Normal", reason="ConfiguringNode", message=message),))
         case DeleteAgent(drifted=True):
             actor = f"a process on node {step.node}"

@@ -6,7 +6,9 @@ from etcd_operator.controllers.binding.plan.messages import MIGRATION_HINT, clus
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.controllers.binding.state.storage_location import misplaced_resources
 from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.overrides import container_overrides
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import Manifest
@@ -94,9 +96,11 @@ def check_unselected_nodes(observed: Observation, desired: EtcdClientConfig | No
     if cluster is None:
         return None
     for pod in observed.unselected_api_servers:
-        servers, prefix = arguments.servers_and_prefix(observed.container_of(pod) or {})
+        container = observed.container_of(pod) or {}
+        servers, prefix = arguments.servers_and_prefix(container)
+        misplaced = misplaced_resources(observed, container_overrides(container), observed.requested_placement)
         uses_cluster = any(client_config.is_cluster_endpoint(url, cluster) for url in arguments.split_servers(servers))
-        if servers and not (uses_cluster and prefix == observed.binding.spec.prefix):
+        if servers and (misplaced or not uses_cluster or prefix != observed.binding.spec.prefix):
             return Problem(
                 reason=Reason.SPLIT_BRAIN_RISK,
                 message=f"The API server on node {pod.node} is outside the nodeSelector and may use different data"

@@ -10,9 +10,10 @@ from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_kube
 from etcd_operator.controllers.binding.state.client_config import workload_revert_patch
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
+from etcd_operator.core.apiserver.overrides import EVENTS
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.problem import Problem
+from etcd_operator.core.problem import Problem, list_names
 
 DELETION_POLL_SECONDS = 1.0
 #: How long a terminating binding tries to delete the node agents of an aborted migration. Agents that are left behind
@@ -46,7 +47,13 @@ def retry_withdrawal(observed: Observation, problem: Problem | None) -> BindingP
 
 
 def revert_arguments(observed: Observation) -> BindingPlan:
-    """Restore the API server's original arguments."""
+    """Restore the API server's original arguments, unless that would move a resource without the user's consent."""
+    overridden = {resource for override in observed.binding.status.overrides for resource in override.resources}
+    if resources := sorted(overridden - {EVENTS}):
+        return abandon_revert(
+            f"That would hide the objects of {list_names(resources)}, which are in another EtcdCluster. Apply the"
+            " binding again, and remove them from spec.overrides first."
+        )
     try:
         if observed.binding.spec.target.kubeadm:
             return _revert_nodes(observed)

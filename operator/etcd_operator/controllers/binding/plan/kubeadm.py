@@ -27,6 +27,7 @@ from etcd_operator.controllers.binding.state.client_config import (
     ORIGINAL,
     EtcdClientConfig,
     external_servers,
+    is_published,
     parse_original_flags,
     published_servers,
     track_flags,
@@ -136,7 +137,7 @@ def _build_renewal_task(observed: Observation, node: ControlPlaneNode, desired: 
     if not (uses_cluster(observed, node) and has_prefix and uses_files):
         return None
     return Task(
-        flags={name: flags[name] for name in desired.flags if name in flags},
+        flags={name: flags.get(name) for name in desired.flags},
         annotations={name: node.annotations.get(name) for name in (BOUND_BY, CA_DIGEST_ANNOTATION)},
         observed_flags=flags,
         ready_timeout_seconds=readiness_timeout(observed).total_seconds(),
@@ -150,9 +151,8 @@ def certificate_files(observed: Observation, desired: EtcdClientConfig) -> dict[
 
 def is_reservation_published(observed: Observation, desired: EtcdClientConfig) -> bool:
     """Return whether the status names the target cluster and the arguments, which must precede any change of a node."""
-    published = observed.binding.status
-    is_uid_published = observed.control_plane is not None and published.cluster_uid == observed.control_plane.uid
-    return is_uid_published and published.arguments == desired.arguments
+    plane = observed.control_plane
+    return plane is not None and observed.binding.status.cluster_uid == plane.uid and is_published(observed, desired)
 
 
 def is_retirement_due(observed: Observation) -> bool:
@@ -234,7 +234,10 @@ def build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClien
         },
         observed_flags=node.flags,
         known_endpoints=tuple(sorted(external_servers(observed.cluster))),
-        cluster_id=observed.cluster.status.bootstrap.cluster_id if observed.cluster.status.bootstrap else "",
+        cluster_id=observed.etcd_cluster_id,
+        override_cluster_ids={
+            resource: observed.cluster_for(resource).etcd_cluster_id for resource in observed.requested_placement
+        },
         accept_different_data=observed.binding.spec.accept_different_data,
         ready_timeout_seconds=readiness_timeout(observed).total_seconds(),
         retire_stacked_etcd=is_retirement_due(observed),

@@ -5,6 +5,7 @@ Source: kubeadm's ClusterConfiguration, v1beta3 and v1beta4 (k8s.io/kubernetes, 
 """
 
 import json
+from contextlib import suppress
 from typing import Any
 
 from etcd_operator.controllers.binding.state.client_config import (
@@ -16,6 +17,7 @@ from etcd_operator.controllers.binding.state.client_config import (
 )
 from etcd_operator.core.apiserver import static_pod
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX
+from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
 from etcd_operator.core.apiserver.static_pod import ManifestError
 from etcd_operator.core.apiserver.task import TLS_FILES_BY_FLAG
 from etcd_operator.core.kube.names import Manifest
@@ -26,6 +28,8 @@ _PREFIX_FLAG = "etcd-prefix"
 #: The key for the original compaction interval in the `ORIGINAL` annotation. It exists only while the binding overrides
 #: that interval.
 _COMPACTION_KEY = "compactionInterval"
+#: The key for the original --etcd-servers-overrides. It exists once the binding has changed that flag.
+_OVERRIDES_KEY = "overrides"
 #: Path, without extension, of the API server's client certificate and key for kubeadm's stacked etcd.
 _STACKED_CLIENT_CERT = "/etc/kubernetes/pki/apiserver-etcd-client"
 
@@ -49,6 +53,7 @@ def kubeadm_config_patch(config_map: Manifest, desired: EtcdClientConfig, identi
     map_annotations = KubeObject(config_map).annotations
     saved_settings = map_annotations.get(ORIGINAL, original) if map_annotations.get(BOUND_BY) == identity else original
     after, saved_settings = _with_compaction(after, saved_settings, desired.flags.get(COMPACTION_FLAG))
+    after, saved_settings = _with_overrides(after, saved_settings, desired.flags.get(OVERRIDES_FLAG))
     return None if after == before else _patch(config_map, after, saved_settings, identity)
 
 
@@ -72,6 +77,16 @@ def _with_compaction(config: dict[str, Any], saved_settings: str, interval: str 
     return config, json.dumps(saved, sort_keys=True)
 
 
+def _with_overrides(config: dict[str, Any], saved_settings: str, value: str | None) -> tuple[dict[str, Any], str]:
+    """Set or remove --etcd-servers-overrides, and save its original value."""
+    current = _argument(config, OVERRIDES_FLAG)
+    if current != value:
+        with suppress(ValueError):
+            saved = {_OVERRIDES_KEY: current, **parse_json_annotation(ORIGINAL, saved_settings)}
+            saved_settings = json.dumps(saved, sort_keys=True)
+    return _with_argument(config, OVERRIDES_FLAG, value), saved_settings
+
+
 def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None:
     """Return the etcd flags that kubeadm generated before this binding changed the ConfigMap, or None if it did not.
 
@@ -88,6 +103,7 @@ def original_flags(config_map: Manifest, identity: str) -> dict[str, str] | None
         "etcd-keyfile": (external or {}).get("keyFile", "" if external else f"{_STACKED_CLIENT_CERT}.key"),
         _PREFIX_FLAG: saved_settings.get("prefix") or "",
         COMPACTION_FLAG: saved_settings.get(_COMPACTION_KEY, _argument(_read(config_map) or {}, COMPACTION_FLAG)),
+        OVERRIDES_FLAG: saved_settings.get(_OVERRIDES_KEY, _argument(_read(config_map) or {}, OVERRIDES_FLAG)),
     }
     return {name: str(value) for name, value in flags.items() if value}
 
@@ -117,8 +133,9 @@ def kubeadm_revert_patch(config_map: Manifest, identity: str) -> Manifest | None
     after = {key: value for key, value in current.items() if key != "etcd"}
     if saved_settings.get("etcd") is not None:
         after["etcd"] = saved_settings["etcd"]
-    if _COMPACTION_KEY in saved_settings:
-        after = _with_argument(after, COMPACTION_FLAG, saved_settings[_COMPACTION_KEY])
+    for key, flag in ((_COMPACTION_KEY, COMPACTION_FLAG), (_OVERRIDES_KEY, OVERRIDES_FLAG)):
+        if key in saved_settings:
+            after = _with_argument(after, flag, saved_settings[key])
     return _patch(config_map, _with_argument(after, _PREFIX_FLAG, saved_settings.get("prefix")), None, None)
 
 

@@ -24,7 +24,8 @@ def cluster_name(observed: Observation) -> str:
     """Describe the EtcdCluster for a message, with its namespace if that differs from the binding's."""
     reference = observed.binding.spec.cluster_ref
     suffix = f" in namespace {reference.namespace}" if client_config.is_cross_namespace(observed) else ""
-    return f"EtcdCluster {reference.name}{suffix}"
+    origin = " (spec.overrides)" if observed.is_override else ""
+    return f"EtcdCluster {reference.name}{suffix}{origin}"
 
 
 def cluster_status_hint(observed: Observation) -> str:

@@ -53,6 +53,8 @@ _REQUIRED_SETTINGS = {
     "accept_different_data": False,
     "allow_host_cluster": False,
     "deletion_policy": "Retain",
+    "overrides": (),
+    "share_prefix": False,
     "stacked_etcd": "Keep",
 }
 _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
@@ -191,8 +193,8 @@ def _check_settings(observed: Observation) -> Problem | None:
     if any(getattr(observed.binding.spec, name) != value for name, value in _REQUIRED_SETTINGS.items()):
         return Problem(
             reason=Reason.INVALID_SPEC,
-            message="Unset acceptDifferentData, allowHostCluster, deletionPolicy and stackedEtcd in the spec until the"
-            " EtcdMigration has completed.",
+            message="Unset acceptDifferentData, allowHostCluster, deletionPolicy, overrides, sharePrefix and"
+            " stackedEtcd in the spec until the EtcdMigration has completed.",
         )
     return None
 

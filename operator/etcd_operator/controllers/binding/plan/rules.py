@@ -4,18 +4,21 @@ Each problem tells the user what to change. If there is none, the API server can
 """
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import timedelta
 
-from etcd_operator.controllers.binding.plan import control_plane, current_etcd, served_data, stray_writes
+from etcd_operator.controllers.binding.plan import control_plane, current_etcd, overrides, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.control_plane import api_server_containers
 from etcd_operator.controllers.binding.plan.messages import cluster_name, cluster_status_hint, target_name
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
+from etcd_operator.controllers.binding.state.storage_location import is_own_etcd
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.etcd_checks import check_data, unreachable_problem
 from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.apiserver.overrides import container_overrides
 from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, overlaps
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
@@ -32,14 +35,17 @@ def find_problem(observed: Observation, desired: EtcdClientConfig | None) -> Pro
 
 def is_access_refused(observed: Observation, desired: EtcdClientConfig | None) -> bool:
     """Return whether the binding may not use the EtcdCluster's present data, whichever problem the status reports."""
-    return any(rule(observed, desired) for rule in _ACCESS_RULES)
+    # The certificate of an etcd user would disconnect the API server from an EtcdCluster that lacks that user.
+    in_use = filter(is_using_prefix, observed.requested_overrides)
+    lacks_user = observed.is_confined and any(_check_user_exists(override, None) for override in in_use)
+    return lacks_user or any(rule(observed, desired) for rule in _ACCESS_RULES)
 
 
 def find_etcd_problem(
     observed: Observation, probe_errors: Mapping[str, str], comparison: Comparison | None
 ) -> Problem | None:
     """Return the first problem that the endpoint probes or the data comparison reveal, or None."""
-    problem = _check_endpoints(observed, probe_errors)
+    problem = _check_all_endpoints(observed, probe_errors)
     if problem or comparison is None or observed.binding.spec.accept_different_data:
         return problem
     how_to_stop = f"Scale {target_name(observed.binding)} to 0, and scale it up again when the binding is ready."
@@ -65,6 +71,8 @@ def _check_cluster_exists(observed: Observation, desired: EtcdClientConfig | Non
         return None
     description = "was not found" if observed.cluster is None else "is being deleted"
     remedy = "Create the cluster, or recreate the binding with another spec.clusterRef."
+    if observed.is_override:
+        remedy = "Create the cluster, or correct spec.overrides."
     return Problem(
         reason=Reason.CLUSTER_NOT_FOUND,
         message=f"{cluster_name(observed)} {description}. The API server is not changed. {remedy}",
@@ -116,23 +124,80 @@ def _check_prefix_conflict(observed: Observation, desired: EtcdClientConfig | No
 
     A binding reserves a prefix by publishing `status.arguments` before it changes anything. A binding whose API server
     already uses the prefix keeps it. Any other binding yields to one that has a reservation, or that is older and could
-    get its prefix.
+    get its prefix. Two bindings that have opted in to share their prefix do not conflict.
     """
     binding = observed.binding_summary
     if is_using_prefix(observed):
         return None
-    for other in observed.other_bindings:
-        competes = other.cluster == binding.cluster and (binding.workload is None or other.workload != binding.workload)
-        has_precedence = other.has_reservation or (other.age < binding.age and not _belongs_to_others(observed, other))
-        if competes and has_precedence and overlaps(_key_prefix(other), _key_prefix(binding)):
-            remedy = "Recreate this binding with a spec.prefix that does not overlap."
-            if other.namespace == binding.namespace:
-                remedy += " Otherwise, it takes over the data under that prefix when the other binding is deleted."
-            if observed.binding.migration:
-                remedy = "Migrate to an EtcdCluster that nothing else uses."
+    rivals = _overlapping_bindings(observed)
+    # An older binding that waits for a prefix cannot get it while the bindings that share it hold it.
+    is_joining = any(other.has_reservation and binding.may_share_with(other) for other in rivals)
+    for other in rivals:
+        is_ahead = other.age < binding.age and not is_joining and not _belongs_to_others(observed, other)
+        if (other.has_reservation or is_ahead) and not binding.may_share_with(other):
             return Problem(
                 reason=Reason.PREFIX_CONFLICT,
-                message=f"{_describe_prefix_use(binding, other)} of {cluster_name(observed)}. {remedy}",
+                message=f"{_describe_prefix_use(binding, other)} of {cluster_name(observed)}."
+                f" {_describe_conflict_remedy(observed, other)}",
+            )
+    return None
+
+
+def _overlapping_bindings(observed: Observation) -> list[BindingSummary]:
+    """Return the bindings of other API servers that request an overlapping prefix in this EtcdCluster."""
+    binding = observed.binding_summary
+    return [
+        other
+        for other in observed.other_bindings
+        if other.cluster == binding.cluster and (binding.workload is None or other.workload != binding.workload)
+        if overlaps(_key_prefix(other), _key_prefix(binding))
+    ]
+
+
+def _describe_conflict_remedy(observed: Observation, other: BindingSummary) -> str:
+    binding = observed.binding_summary
+    if observed.binding.migration:
+        return "Migrate to an EtcdCluster that nothing else uses."
+    remedy = "Recreate this binding with a spec.prefix that does not overlap."
+    if other.namespace != binding.namespace:
+        return remedy
+    remedy += " Otherwise, it takes over the data under that prefix when the other binding is deleted."
+    if other.prefix == binding.prefix:
+        remedy += " If both API servers must serve the same objects, set spec.sharePrefix to true in both bindings."
+    return remedy
+
+
+def _check_shared_layout(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    """Keep the API servers on a shared prefix from storing a resource in different EtcdClusters.
+
+    The binding that joins or changes is refused. It does not disturb those that run already.
+    """
+    binding, is_running = observed.binding_summary, is_using_prefix(observed)
+    if is_running and not overrides.changed_resources(observed):
+        return None
+    for cluster in observed.requested_clusters:
+        for other in _overlapping_bindings(cluster):
+            has_precedence = other.has_reservation or (other.age < binding.age and not is_running)
+            if has_precedence and binding.may_share_with(other) and other.layout != binding.layout:
+                return Problem(
+                    reason=Reason.PREFIX_CONFLICT,
+                    message=f"ApiServerBinding {other.name} shares the prefix {binding.prefix}, but stores resources in"
+                    " other EtcdClusters. Give both bindings the same spec.clusterRef and spec.overrides.",
+                )
+    return None
+
+
+def _check_sharing_accepted(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    """Report a running binding that has withdrawn its opt-in. The operator cannot separate the API servers' objects."""
+    binding = observed.binding_summary
+    for other in () if binding.shares_prefix else _overlapping_bindings(observed):
+        is_sharing = other.has_reservation and (other.shares_prefix or other.is_running)
+        if is_sharing and (other.namespace, other.prefix) == (binding.namespace, binding.prefix):
+            return Problem(
+                reason=Reason.PREFIX_CONFLICT,
+                message=f"ApiServerBinding {other.name} also uses the prefix {binding.prefix} of"
+                f" {cluster_name(observed)}. Set spec.sharePrefix to true, or stop one of the API servers and delete"
+                " its binding.",
             )
     return None
 
@@ -184,6 +249,8 @@ def is_using_prefix(observed: Observation) -> bool:
 
     The binding name on the workload is not enough: an earlier binding with that name may have used another cluster.
     """
+    if observed.is_override:
+        return _is_using_override(observed)
     if not holds_reservation(observed):
         return False
     try:
@@ -192,10 +259,21 @@ def is_using_prefix(observed: Observation) -> bool:
         return True
 
 
+def _is_using_override(override: Observation) -> bool:
+    """Whether the API server stores a resource in this EtcdCluster, and the binding has accepted that before."""
+    if override.is_established and holds_reservation(override):
+        return True
+    try:
+        lists = [urls for _, spec in api_server_containers(override) for urls in container_overrides(spec).values()]
+    except UnreadableArgumentsError:
+        return holds_reservation(override)
+    return override.served_data is not None and any(is_own_etcd(override, urls) for urls in lists)
+
+
 def holds_reservation(observed: Observation) -> bool:
     """Return whether API servers may be using `status.arguments`, which must then stay to reserve the prefix."""
     has_arguments = bool(observed.binding.status.arguments)
-    if observed.binding.spec.target.manual is not None:
+    if observed.binding.spec.target.manual is not None or observed.is_override:
         return has_arguments
     if observed.binding.spec.target.kubeadm is None:
         # `kubectl rollout undo` also reverts the annotation that names the binding.
@@ -310,16 +388,8 @@ def _unreadable_host_resource(observed: Observation) -> str:
     return "EndpointSlices in namespace default" if observed.host_addresses is None and uses_host_network else ""
 
 
-def _check_overrides(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    for _, container in api_server_containers(observed):
-        if overrides := arguments.overrides(container):
-            return Problem(
-                reason=Reason.OVERRIDES_SET,
-                message=f"The API server sets --etcd-servers-overrides={overrides}, which is not supported because"
-                " those servers share the client certificate. Move those resources to the main etcd and remove the"
-                " flag.",
-            )
-    return None
+def _check_moves(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    return _check_all_endpoints(observed, observed.probe_errors or {}) or overrides.check_move_accepted(observed)
 
 
 def _check_volume_conflict(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
@@ -343,6 +413,19 @@ def contention_problem(observed: Observation, contender: str) -> Problem:
 
 
 _Rule = Callable[[Observation, EtcdClientConfig | None], Problem | None]
+
+
+def _for_overrides(rule: _Rule) -> _Rule:
+    """Return a rule that applies a rule about one EtcdCluster to those in `spec.overrides`."""
+
+    def check(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+        clusters = observed.requested_overrides
+        problems = (rule(cluster, client_config.desired_client_config(cluster)) for cluster in clusters)
+        return next(filter(None, problems), None)
+
+    return check
+
+
 #: The rules that also stop the renewal of the certificate. With a recreated cluster's certificate, the API server would
 #: reconnect to other data.
 _ACCESS_RULES: tuple[_Rule, ...] = (
@@ -351,6 +434,13 @@ _ACCESS_RULES: tuple[_Rule, ...] = (
     _check_prefix_conflict,
     _check_prefix_owner,
     _check_user_exists,
+)
+#: What the binding requires of each further EtcdCluster.
+_USABILITY_RULES: tuple[_Rule, ...] = (
+    _check_namespace_allowed,
+    *_ACCESS_RULES,
+    control_plane.check_etcd_exposed,
+    _check_cluster_ready,
 )
 _RULES: tuple[_Rule, ...] = (
     _check_namespace_allowed,
@@ -362,6 +452,10 @@ _RULES: tuple[_Rule, ...] = (
     control_plane.check_etcd_exposed,
     _check_user_exists,
     _check_cluster_ready,
+    *map(_for_overrides, _USABILITY_RULES),
+    overrides.check_same_credentials,
+    overrides.check_flag_length,
+    _check_shared_layout,
     _check_target_exists,
     control_plane.check_nodes_exist,
     control_plane.check_agent_image,
@@ -370,7 +464,7 @@ _RULES: tuple[_Rule, ...] = (
     control_plane.check_cluster_uid,
     _check_host_cluster,
     current_etcd.check_arguments_readable,
-    _check_overrides,
+    overrides.check_foreign_overrides,
     current_etcd.check_current_etcd_known,
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
@@ -379,7 +473,21 @@ _RULES: tuple[_Rule, ...] = (
     # recording what it finds.
     _check_unreadable_bindings,
     _check_cluster_hibernated,
+    *map(_for_overrides, (_check_unreadable_bindings, _check_cluster_hibernated)),
+    _check_sharing_accepted,
+    # Consent is asked for only when nothing else prevents the move.
+    _check_moves,
 )
+
+
+def _check_all_endpoints(observed: Observation, probe_errors: Mapping[str, str]) -> Problem | None:
+    """Apply `_check_endpoints` to each EtcdCluster. `probe_errors` has the servers of all of them."""
+    main_errors = dict(probe_errors)
+    problems = []
+    for override in observed.requested_overrides:
+        errors = {url: main_errors.pop(url) for url in client_config.desired_servers(override) if url in main_errors}
+        problems.append(_check_endpoints(override, errors))
+    return _check_endpoints(observed, main_errors) or next(filter(None, problems), None)
 
 
 def _check_endpoints(observed: Observation, probe_errors: Mapping[str, str]) -> Problem | None:
@@ -394,11 +502,16 @@ def _check_endpoints(observed: Observation, probe_errors: Mapping[str, str]) -> 
             for server, problem in failures.items()
             if not client_config.is_absent_member(server, cluster)
         }
-    already_uses_cluster = (
-        not needs_comparison(observed)
-        and observed.container is not None
-        and bool(arguments.servers_and_prefix(observed.container)[0])
-    )
-    if not failures or (already_uses_cluster and len(failures) < len(probe_errors)):
+    if not failures or (_workload_uses_cluster(observed) and len(failures) < len(probe_errors)):
         return None
-    return unreachable_problem(failures)
+    problem = unreachable_problem(failures)
+    message = f"{problem.message} The status of {cluster_name(observed)} may have the cause."
+    return replace(problem, message=message)
+
+
+def _workload_uses_cluster(observed: Observation) -> bool:
+    if observed.container is None:
+        return False
+    if observed.is_override:
+        return _is_using_override(observed)
+    return not needs_comparison(observed) and bool(arguments.servers_and_prefix(observed.container)[0])

@@ -1,5 +1,8 @@
 """Keeps an API server on the data that it uses. `core.apiserver.served_data` explains the record."""
 
+from dataclasses import replace
+
+from etcd_operator.controllers.binding.plan import overrides
 from etcd_operator.controllers.binding.plan.kubeadm import uses_cluster
 from etcd_operator.controllers.binding.plan.messages import cluster_name
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, uses_other_etcd
@@ -12,7 +15,7 @@ from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Apply, Create, Step
+from etcd_operator.core.steps import Apply, Create, Delete, Step
 
 
 def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
@@ -45,34 +48,69 @@ def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> 
     return Problem(reason=Reason.CLUSTER_ID_MISMATCH, message=sentences(state, cause, describe_consent(cluster)))
 
 
-def record_to_write(observed: Observation, *, is_switching: bool = False) -> ServedData | None:
+def has_other_data(observed: Observation) -> bool:
+    """Return whether `check_same_data` refuses any EtcdCluster in the spec."""
+    return any(check_same_data(cluster, None) for cluster in observed.requested_clusters)
+
+
+def update_records(observed: Observation, *, is_switching: bool = False) -> tuple[tuple[Step, ...], Observation]:
+    """Return the steps that update the records of all EtcdClusters, and the observation after these steps.
+
+    Args:
+        is_switching: Whether all checks have passed, and the API server is about to get the desired arguments.
+    """
+    record = _record_to_write(observed, is_switching=is_switching)
+    steps = _write_record(observed, record)
+    observed = replace(observed, data_record=record or observed.data_record)
+    updated = []
+    for override in observed.overrides:
+        if not overrides.is_released(observed, override):
+            record = _record_to_write(override, is_switching=is_switching and bool(override.resources))
+            steps += _write_record(observed, record)
+            updated.append(replace(override, data_record=record or override.data_record))
+        elif live := override.record_config_map:
+            # The record would keep a recreated EtcdCluster from starting.
+            steps += (Delete(kind="ConfigMap", name=live.name, namespace=live.namespace, uid=live.uid),)
+    return steps, replace(observed, overrides=tuple(updated))
+
+
+def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData | None:
     """Return the record of the EtcdCluster's present data if it must be written, otherwise None.
 
     A binding that is refused before its first switch records nothing, so that it does not hold on to the cluster.
-
-    Args:
-        is_switching: Whether the API server is about to be pointed at the EtcdCluster.
     """
     cluster = observed.cluster
     if cluster is None or cluster.status.bootstrap is None or check_same_data(observed, None):
         return None
     if observed.served_data is None and not is_switching and not _is_configured_for_cluster(observed):
         return None
+    placement, moving = overrides.current_placement(observed), overrides.unfinished_moves(observed)
+    if is_switching:
+        placement = observed.requested_placement
+        moving |= overrides.changed_resources(observed)
     current = ServedData(
         api_server=ApiServer.of(observed.raw),
         cluster_id=cluster.status.bootstrap.cluster_id,
         former_cluster_ids=former_cluster_ids(cluster.status.restore_history or ()),
         stale_pods=_find_stale_pods(observed),
+        overrides=placement,
+        moving_resources=moving,
     )
     return None if current == observed.data_record else current
 
 
-def write_record(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
+def _write_record(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
     """Write the record, if any. The tenant marker comes first, because the binding reads only the record."""
-    return (*mark_tenant(observed, record), Apply(manifest=record.to_config_map())) if record else ()
+    return (*_mark_tenant(observed, record), Apply(manifest=record.to_config_map())) if record else ()
 
 
-def mark_tenant(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
+def mark_tenants(observed: Observation) -> tuple[Step, ...]:
+    """Create the missing tenant markers of all EtcdClusters."""
+    records = (cluster.data_record for cluster in (observed, *observed.overrides))
+    return tuple(step for record in records for step in _mark_tenant(observed, record))
+
+
+def _mark_tenant(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
     """Create the record's tenant marker if it needs one and has none."""
     marker = record.to_tenant_marker(observed.operator_namespace) if record else None
     return (Create(manifest=marker, may_exist=True),) if marker else ()
@@ -85,7 +123,7 @@ def _find_stale_pods(observed: Observation) -> frozenset[str]:
         return frozenset()
     if not served.is_ancestor_of(cluster_lineage(cluster.status)):
         return frozenset(pod.uid for pod in observed.pods)
-    return frozenset(pod.uid for pod in observed.pods if observed.is_stale(pod))
+    return frozenset(pod.uid for pod in observed.pods if pod.uid in served.stale_pods)
 
 
 def restart_patch(observed: Observation) -> Manifest | None:
@@ -94,14 +132,16 @@ def restart_patch(observed: Observation) -> Manifest | None:
     Unlike a restore, other data can take the revision back. The watch cache of a running API server would then keep
     serving the old objects. The record lists those pods, because another tool can undo the patch before they are gone.
     """
-    record, workload = observed.data_record, observed.workload
-    if record is None or workload is None or not any(map(observed.is_stale, observed.pods)):
+    workload = observed.workload
+    if workload is None or not any(map(observed.is_stale, observed.pods)):
         return None
-    if observed.cluster is None or check_same_data(observed, None) or not _is_configured_for_cluster(observed):
+    if observed.cluster is None or has_other_data(observed) or not _is_configured_for_cluster(observed):
         return None
-    if workload.template.annotations.get(CLUSTER_ID) == record.cluster_id:
+    records = (cluster.data_record for cluster in observed.requested_clusters)
+    cluster_ids = ",".join(record.cluster_id for record in records if record)
+    if workload.template.annotations.get(CLUSTER_ID) == cluster_ids:
         return None
-    template = {"metadata": {"annotations": {CLUSTER_ID: record.cluster_id}}}
+    template = {"metadata": {"annotations": {CLUSTER_ID: cluster_ids}}}
     return {"metadata": {"resourceVersion": workload.metadata["resourceVersion"]}, "spec": {"template": template}}
 
 

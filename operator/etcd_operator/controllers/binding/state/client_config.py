@@ -7,17 +7,18 @@ import hashlib
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.state.observation import Observation, published_flags
 from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.identity import BindingIdentity
+from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG, format_overrides
 from etcd_operator.core.apiserver.task import PKI_FOLDER, tls_identity
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.kube.compare import is_satisfied
-from etcd_operator.core.kube.names import CLIENT_OF, GROUP, Manifest, Names
+from etcd_operator.core.kube.names import CLIENT_OF, GROUP, OVERRIDE_CLIENT_PREFIX, Manifest, Names
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.pki.inspection import ca_bundle_digest
 
@@ -54,6 +55,7 @@ class EtcdClientConfig:
         ca_digest: Digest of ca.crt, or "" without TLS.
         client_of: Value of the pod label that the EtcdCluster's NetworkPolicies admit. None if the API server does not
             run in the EtcdCluster's namespace.
+        override_servers: The URLs of each EtcdCluster in `spec.overrides`, by name.
     """
 
     servers: tuple[str, ...]
@@ -61,6 +63,7 @@ class EtcdClientConfig:
     secret: str | None
     ca_digest: str
     client_of: str | None = None
+    override_servers: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def digest(self) -> str:
@@ -84,18 +87,34 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
         return None
     is_kubeadm = observed.binding.spec.target.kubeadm is not None
     tls_dir = PKI_FOLDER if is_kubeadm else TLS_MOUNT_PATH
+    override_servers = {override.cluster_name: desired_servers(override) for override in observed.requested_overrides}
     return EtcdClientConfig(
         servers=servers,
         flags={
             "etcd-servers": ",".join(servers),
             **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in _FILES.items()},
             "etcd-prefix": observed.binding.spec.prefix,
+            OVERRIDES_FLAG: _overrides_flag(observed, override_servers),
             **({COMPACTION_FLAG: "0"} if observed.is_confined else {}),
         },
         secret=secret_name(observed) if encrypted and not is_kubeadm else None,
         ca_digest=ca_bundle_digest(observed.client_secret_data["ca.crt"]) if encrypted else "",
         client_of=None if is_kubeadm or is_cross_namespace(observed) else observed.binding.spec.cluster_ref.name,
+        override_servers=override_servers,
     )
+
+
+def _overrides_flag(observed: Observation, servers: Mapping[str, tuple[str, ...]]) -> str | None:
+    """Keep the published value while an EtcdCluster has no addresses. The certificate must still be renewed then."""
+    if not all(servers.values()):
+        return published_flags(observed.binding.status.arguments).get(OVERRIDES_FLAG)
+    return format_overrides({resource: servers[name] for resource, name in observed.requested_placement.items()})
+
+
+def is_published(observed: Observation, desired: EtcdClientConfig) -> bool:
+    """Return whether the status has the arguments, and so reserves the prefix in every EtcdCluster."""
+    published = {override.cluster_name: published_servers(override) for override in observed.requested_overrides}
+    return observed.binding.status.arguments == desired.arguments and published == desired.override_servers
 
 
 def secret_name(observed: Observation) -> str:
@@ -213,8 +232,8 @@ def workload_patch(observed: Observation, desired: EtcdClientConfig) -> Manifest
     recorded = current_annotations.get(ORIGINAL) if is_owner else None
     flags, original = track_flags(desired.flags, arguments.flags(observed.container), recorded)
     changes = _template_changes(observed, flags, desired.secret, desired.ca_digest or None)
-    if desired.client_of and _client_of(observed) != desired.client_of:
-        changes.setdefault("metadata", {})["labels"] = {CLIENT_OF: desired.client_of}
+    if labels := _label_changes(observed, desired):
+        changes.setdefault("metadata", {})["labels"] = labels
     if not changes and is_owner and recorded in (None, original):
         return None
     new_annotations: dict[str, str | None] = {BOUND_BY: observed.identity, CONFIG_DIGEST_ANNOTATION: desired.digest}
@@ -223,6 +242,16 @@ def workload_patch(observed: Observation, desired: EtcdClientConfig) -> Manifest
     if recorded is None:
         new_annotations[PREVIOUS_CONFIG_ANNOTATION] = _previous_config(observed)
     return _patch(observed, changes, new_annotations)
+
+
+def _label_changes(observed: Observation, desired: EtcdClientConfig) -> dict[str, str | None]:
+    """Return the changes of the pod labels that the NetworkPolicies of the EtcdClusters admit. None removes one."""
+    current = _template(observed).labels
+    labels: dict[str, str | None] = {key: None for key in current if key.startswith(OVERRIDE_CLIENT_PREFIX)}
+    if desired.client_of:
+        labels[CLIENT_OF] = desired.client_of
+        labels |= {OVERRIDE_CLIENT_PREFIX + name: "true" for name in desired.override_servers}
+    return {key: value for key, value in labels.items() if current.get(key) != value}
 
 
 def track_flags(
@@ -360,14 +389,14 @@ def _template_changes(
     return changes
 
 
-def _with_element(manifest: Manifest, field: str, desired: Manifest | None) -> Manifest:
+def _with_element(manifest: Manifest, key: str, desired: Manifest | None) -> Manifest:
     """Set our volume or mount in a list field, or remove it if `desired` is None.
 
     An element that already matches is left unchanged, so that it keeps the defaults that Kubernetes has added.
     """
-    items = list(manifest.get(field) or ())
+    items = list(manifest.get(key) or ())
     position = next((index for index, item in enumerate(items) if item["name"] == VOLUME), len(items))
     if desired is not None and position < len(items) and is_satisfied({"it": desired}, {"it": items[position]}):
         return manifest
     new_items = [*items[:position], *([desired] if desired else []), *items[position + 1 :]]
-    return manifest if new_items == items else {**manifest, field: new_items}
+    return manifest if new_items == items else {**manifest, key: new_items}

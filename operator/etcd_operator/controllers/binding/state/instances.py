@@ -7,6 +7,7 @@ from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNO
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.controllers.binding.state.storage_location import readable_container
 from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
 from etcd_operator.core.kube.names import CLUSTER_ID
 from etcd_operator.core.kube.views import Pod
 
@@ -29,10 +30,11 @@ def describe_instance(observed: Observation, pod: Pod, desired: EtcdClientConfig
         and mounted_secret(pod) in (None, desired.secret)
     )
     servers, since = flags.get("etcd-servers"), _started_at(observed, pod)
+    overrides = flags.get(OVERRIDES_FLAG)
     is_static = observed.control_plane is not None
     was_verified = any(
         previous.verified
-        and (previous.name, previous.etcd_servers) == (pod.name, servers)
+        and (previous.name, previous.etcd_servers, previous.etcd_servers_overrides) == (pod.name, servers, overrides)
         and (is_static or previous.since == since)
         for previous in observed.binding.status.instances
     )
@@ -43,6 +45,7 @@ def describe_instance(observed: Observation, pod: Pod, desired: EtcdClientConfig
         bound=is_bound,
         verified=was_verified or pod.name in observed.leases.renewed or (is_static and is_bound),
         etcd_servers=servers,
+        etcd_servers_overrides=overrides,
         since=since,
     )
 

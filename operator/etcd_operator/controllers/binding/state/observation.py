@@ -7,6 +7,7 @@ from datetime import datetime
 from etcd_operator.api.binding import ApiServerBinding, WorkloadTarget
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.overrides import as_binding_of, clusters_of_binding, requested_overrides
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
 from etcd_operator.core.etcd.model import Comparison
@@ -23,6 +24,9 @@ class BindingSummary:
         age: (creation timestamp, UID). Older bindings sort first.
         prefix: The etcd key prefix of its API server.
         has_reservation: Whether it has reserved the prefix by publishing `status.arguments`.
+        is_running: Whether its API server was seen using the EtcdCluster. A manual target is assumed to do so.
+        shares_prefix: Its `spec.sharePrefix`.
+        layout: The name of its main EtcdCluster, and that of each override by resource.
     """
 
     namespace: str
@@ -32,21 +36,39 @@ class BindingSummary:
     target: Manifest
     prefix: str
     has_reservation: bool
+    is_running: bool
+    shares_prefix: bool
+    layout: tuple[str, Mapping[str, str]]
 
     @classmethod
-    def from_manifest(cls, raw: Manifest) -> "BindingSummary":
-        """Read a binding without validating it, because any operator release may have written it."""
+    def from_manifest(cls, raw: Manifest, cluster: tuple[str, str] | None = None) -> "BindingSummary":
+        """Read a binding without validating it, because any operator release may have written it.
+
+        If the binding uses `cluster` through an override, the result describes that use.
+        """
+        layout = cluster_of_binding(raw)[1], requested_overrides(raw)
+        if cluster is not None and cluster in clusters_of_binding(raw):
+            raw = as_binding_of(raw, cluster[1])
         metadata, spec = raw["metadata"], raw.get("spec") or {}
-        published = [str(argument) for argument in (raw.get("status") or {}).get("arguments") or ()]
+        status, target = raw.get("status") or {}, spec.get("target") or {}
+        published = [str(argument) for argument in status.get("arguments") or ()]
         return cls(
             namespace=metadata["namespace"],
             name=metadata["name"],
             age=(str(metadata.get("creationTimestamp") or ""), str(metadata.get("uid") or "")),
             cluster=cluster_of_binding(raw),
-            target=spec.get("target") or {},
+            target=target,
             prefix=published_flags(published).get("etcd-prefix") or spec.get("prefix") or arguments.DEFAULT_PREFIX,
             has_reservation=bool(published),
+            is_running="manual" in target or any(entry.get("verified") for entry in status.get("instances") or ()),
+            shares_prefix=bool(spec.get("sharePrefix")),
+            layout=layout,
         )
+
+    def may_share_with(self, other: "BindingSummary") -> bool:
+        """Whether both bindings have opted in to use the same prefix. They must be in one namespace."""
+        has_same_keys = (self.namespace, self.prefix) == (other.namespace, other.prefix)
+        return has_same_keys and self.shares_prefix and other.shares_prefix
 
     @property
     def identity(self) -> str:
@@ -172,7 +194,11 @@ class RecentDrift:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
-    """The Kubernetes objects that one reconcile read. Fields that were not read are None or empty."""
+    """The Kubernetes objects that one reconcile read. Fields that were not read are None or empty.
+
+    Each EtcdCluster of an override has its own `Observation`, whose `binding` and `raw` refer to that cluster (see
+    `core.apiserver.overrides`). A rule about one EtcdCluster therefore applies to all of them.
+    """
 
     binding: ApiServerBinding
     raw: Manifest
@@ -212,6 +238,47 @@ class Observation:
     probe_errors: Mapping[str, str] | None = None
     #: The comparison of the current and the desired etcd. Read only when a plan asks for it.
     comparison: Comparison | None = None
+    #: The other EtcdClusters that the spec names, or that the API server may still use.
+    overrides: tuple["Observation", ...] = ()
+    #: For one of `overrides`, the resources that the spec stores there. None for the main cluster.
+    resources: tuple[str, ...] | None = None
+    #: For one of `overrides`, whether all instances have been moved there for at least one resource.
+    is_established: bool = False
+    #: The requested resources of a new API server that are known to have no keys in the main cluster.
+    empty_resources: frozenset[str] = frozenset()
+
+    @property
+    def cluster_name(self) -> str:
+        return self.binding.spec.cluster_ref.name
+
+    @property
+    def etcd_cluster_id(self) -> str:
+        """The ID of the EtcdCluster's present data in hexadecimal, or "" if it has not started."""
+        bootstrap = self.cluster.status.bootstrap if self.cluster else None
+        return bootstrap.cluster_id if bootstrap else ""
+
+    @property
+    def is_override(self) -> bool:
+        return self.resources is not None
+
+    @property
+    def requested_overrides(self) -> tuple["Observation", ...]:
+        """Those of `overrides` that the spec names."""
+        return tuple(override for override in self.overrides if override.resources)
+
+    @property
+    def requested_clusters(self) -> tuple["Observation", ...]:
+        """The main cluster, and then `requested_overrides`."""
+        return (self, *self.requested_overrides)
+
+    @property
+    def requested_placement(self) -> dict[str, str]:
+        """The name of the EtcdCluster for each resource in the spec."""
+        return {resource: override.cluster_name for override in self.overrides for resource in override.resources or ()}
+
+    def cluster_for(self, resource: str) -> "Observation":
+        """Return the cluster in which the spec stores a resource."""
+        return next((override for override in self.overrides if resource in (override.resources or ())), self)
 
     @property
     def control_plane_time(self) -> datetime:
@@ -230,7 +297,8 @@ class Observation:
 
     def is_stale(self, pod: Pod) -> bool:
         """Return whether the pod ran before the user accepted other data, and so still caches the old objects."""
-        return self.data_record is not None and pod.metadata.get("uid") in self.data_record.stale_pods
+        records = (cluster.data_record for cluster in self.requested_clusters)
+        return any(pod.metadata.get("uid") in record.stale_pods for record in records if record)
 
     @property
     def container_name(self) -> str:

@@ -1,11 +1,13 @@
 """Determines from its arguments where a pod or pod template stores its objects."""
 
+from collections.abc import Mapping, Sequence
 from urllib.parse import urlsplit
 
 from etcd_operator.controllers.binding.state.client_config import is_cluster_endpoint, published_servers
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
+from etcd_operator.core.apiserver.overrides import EVENTS, OVERRIDES_FLAG, container_overrides
 from etcd_operator.core.apiserver.program import check_direct_start
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
@@ -37,12 +39,57 @@ def other_location(observed: Observation, pod: Pod) -> str | None:
         instance.verified and (instance.name, instance.etcd_servers) == (pod.metadata.get("name"), servers)
         for instance in observed.binding.status.instances
     )
+    if not urls:
+        return None
+    if (was_verified or is_own_etcd(observed, urls)) and prefix == observed.binding.spec.prefix:
+        return _other_override_location(observed, pod, container)
+    return f"prefix {prefix} of {servers}"[:_MAX_LOCATION_CHARS]
+
+
+def _other_override_location(observed: Observation, pod: Pod, container: Manifest) -> str | None:
+    """Describe where the pod stores a resource that the record places elsewhere. Events are not worth an incident."""
+    served, flags = observed.served_data, arguments.flags(container)
+    was_verified = any(
+        instance.verified
+        and (instance.name, instance.etcd_servers_overrides) == (pod.metadata.get("name"), flags.get(OVERRIDES_FLAG))
+        for instance in observed.binding.status.instances
+    )
+    if served is None or was_verified:
+        return None
+    actual = container_overrides(container)
+    without_addresses = {override.cluster_name for override in observed.overrides if not override.has_cluster_addresses}
+    undecided = {resource for resource in actual if served.overrides.get(resource) in without_addresses}
+    misplaced = misplaced_resources(observed, actual, served.overrides) - undecided - served.moving_resources - {EVENTS}
+    if not misplaced:
+        return None
+    resource = min(misplaced)
+    servers = ",".join(actual.get(resource, ())) or flags["etcd-servers"]
+    return f"{servers} for {resource}"[:_MAX_LOCATION_CHARS]
+
+
+def misplaced_resources(
+    observed: Observation, actual: Mapping[str, Sequence[str]], placement: Mapping[str, str]
+) -> frozenset[str]:
+    """Return the resources that an API server does not store where `placement` says.
+
+    Args:
+        actual: The URLs of each resource in its --etcd-servers-overrides.
+        placement: The name of the EtcdCluster for each resource that does not belong in the main one.
+    """
+    placed = {
+        resource
+        for resource, urls in actual.items()
+        for override in observed.overrides
+        if override.cluster_name == placement.get(resource) and is_own_etcd(override, urls)
+    }
+    return frozenset({*actual, *placement} - placed)
+
+
+def is_own_etcd(observed: Observation, urls: Sequence[str]) -> bool:
+    """Return whether the URLs lead to the observed EtcdCluster."""
     own_urls = [url for url in urls if _is_own_server(observed, url)]
     # A kubeadm node may still list a removed member, whose external address is no longer known.
-    is_same_etcd = was_verified or (bool(own_urls) if observed.control_plane else len(own_urls) == len(urls))
-    if not urls or (is_same_etcd and prefix == observed.binding.spec.prefix):
-        return None
-    return f"prefix {prefix} of {servers}"[:_MAX_LOCATION_CHARS]
+    return bool(own_urls) and (observed.control_plane is not None or len(own_urls) == len(urls))
 
 
 def _is_own_server(observed: Observation, url: str) -> bool:

@@ -8,8 +8,8 @@ from etcd_operator.controllers.cluster.observe.auth import tracks_bindings
 from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.observe.restore import bootstrap_backup_name
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.kube.names import binding_namespaces
-from etcd_operator.core.kube.shards import referenced_cluster
 from etcd_operator.runtime.controller import Key
 
 
@@ -18,7 +18,7 @@ def binding_keys(cache: WatchCache, binding: Key) -> Iterable[Key]:
     yield from (binding, _any_binding(binding.namespace))
     for entry in cache.entries(APISERVERBINDINGS, binding.namespace, name=binding.name):
         if entry.content:
-            yield _any_binding_of(binding.namespace, referenced_cluster(entry.parse()))
+            yield from (_any_binding_of(binding.namespace, cluster) for cluster in clusters_of_binding(entry.parse()))
 
 
 def dependency_keys(inventory: Inventory, observed: Observation) -> Iterable[Key]:

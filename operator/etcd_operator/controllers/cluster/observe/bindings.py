@@ -6,25 +6,37 @@ or still use the URL of a removed member.
 
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
-from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
+from etcd_operator.clients.kube.cache import ListedBindings, Reader, WatchCache
+from etcd_operator.clients.kube.resources import ETCDCLUSTERS, SECRETS
+from etcd_operator.controllers.cluster.state.ca import parse_stored_ca
 from etcd_operator.controllers.cluster.state.deletion import is_accepted
-from etcd_operator.controllers.cluster.state.observation import Objects, ObservedBinding
+from etcd_operator.controllers.cluster.state.observation import Objects, ObservedBinding, RotationPartner
 from etcd_operator.core.apiserver.identity import BindingIdentity, client_secret_of
-from etcd_operator.core.kube.names import Manifest, binding_namespaces
-from etcd_operator.core.kube.views import KubeObject
+from etcd_operator.core.apiserver.overrides import as_binding_of, clusters_of_binding
+from etcd_operator.core.kube.names import Manifest, Names, binding_namespaces, cluster_of_binding
+from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
 
 
 async def list_bindings(
     cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
 ) -> ListedBindings:
-    """List the bindings that may use the cluster. Raises `KubeError`.
+    """List the bindings that may use the cluster, each as if that were its only cluster. Raises `KubeError`.
 
     Args:
         watch_namespaces: The namespaces that the operator watches. Empty means all.
         refresh: Whether to read from the API server instead of the cache.
     """
+    listed = await list_whole_bindings(cache, watch_namespaces, cluster, refresh=refresh)
+    return replace(listed, items=[as_binding_of(raw, cluster["metadata"]["name"]) for raw in listed.items])
+
+
+async def list_whole_bindings(
+    cache: WatchCache, watch_namespaces: Sequence[str], cluster: Manifest, *, refresh: bool
+) -> ListedBindings:
+    """Like `list_bindings`, but return the bindings as they are stored. A CA rotation concerns all their clusters."""
     location = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
     return await cache.list_bindings(binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
 
@@ -33,9 +45,11 @@ def outdated_bindings(listed: ListedBindings, cluster: Manifest, trusted: bytes,
     """Return, as "namespace/name", the cluster's configured bindings that do not yet trust the CA bundle.
 
     Manual bindings are skipped, because the operator cannot observe what they trust. Bindings in namespaces that are
-    no longer allowed are also skipped, because the new CA is what revokes their access.
+    no longer allowed are also skipped, because the new CA is what revokes their access. A binding gets its CA bundle
+    and certificate from its main cluster, so only that cluster waits for it. See `read_rotation_partners`.
 
     Args:
+        listed: The result of `list_whole_bindings`.
         trusted: The CA bundle, as PEM.
         objects: The cluster's objects. A kubeadm binding is also outdated until all its nodes have the current client
             certificate, because an older one stops working with the new CA.
@@ -44,9 +58,38 @@ def outdated_bindings(listed: ListedBindings, cluster: Manifest, trusted: bytes,
     outdated = [f"{namespace}/*" for namespace in listed.oversized]
     for binding in map(KubeObject, listed.items):
         certificate = certificate_digest(objects.secret_data(client_secret_of(cluster, binding.raw)))
-        if _is_outdated(binding, ca_digest, certificate):
+        is_main = cluster_of_binding(binding.raw)[1] == cluster["metadata"]["name"]
+        if is_main and _is_outdated(binding, ca_digest, certificate):
             outdated.append(f"{binding.namespace}/{binding.name}")
     return tuple(sorted(outdated))
+
+
+async def read_rotation_partners(reader: Reader, listed: ListedBindings, names: Names) -> tuple[RotationPartner, ...]:
+    """Read the other EtcdClusters of the API servers that use this one. Raises `KubeError`.
+
+    Args:
+        listed: The result of `list_whole_bindings`.
+    """
+    partner_names: set[str] = set()
+    for raw in listed.items:
+        used = {name for _, name in clusters_of_binding(raw) if _is_reserving(as_binding_of(raw, name))}
+        if names.name in used:
+            partner_names |= used - {names.name}
+    partners = []
+    for name in sorted(partner_names):
+        cluster = await reader.get(ETCDCLUSTERS, names.namespace, name)
+        secret = await reader.get(SECRETS, names.namespace, replace(names, name=name).client_ca)
+        if cluster is not None:
+            rotation = KubeObject(cluster).status.get("clientCARotation") or {}
+            ca = parse_stored_ca("client", Secret(secret).data) if secret else None
+            is_current = ca is not None and rotation.get("id") == ca_bundle_digest(ca.trust_bundle)
+            completed_phase = rotation.get("completedPhase") if is_current else None
+            partners.append(RotationPartner(name=name, ca=ca, completed_phase=completed_phase))
+    return tuple(partners)
+
+
+def _is_reserving(binding: Manifest) -> bool:
+    return bool(KubeObject(binding).status.get("arguments"))
 
 
 def bindings_by_priority(listed: ListedBindings) -> tuple[ObservedBinding, ...]:
@@ -56,7 +99,7 @@ def bindings_by_priority(listed: ListedBindings) -> tuple[ObservedBinding, ...]:
     """
     by_age = sorted(map(KubeObject, listed.items), key=lambda binding: (binding.created_at, binding.uid))
     bindings = (
-        ObservedBinding(identity=BindingIdentity.of(binding.raw), has_reservation=bool(binding.status.get("arguments")))
+        ObservedBinding(identity=BindingIdentity.of(binding.raw), has_reservation=_is_reserving(binding.raw))
         for binding in by_age
     )
     return tuple(sorted(bindings, key=lambda binding: not binding.has_reservation))
@@ -100,8 +143,9 @@ def _is_active(binding: KubeObject) -> bool:
 
 def _server_urls(status: Manifest) -> set[str]:
     applied = [entry for entry in status.get("arguments") or () if entry.startswith("--etcd-servers=")]
-    running = [entry.get("etcdServers") or "" for entry in status.get("instances") or ()]
-    return {url for text in (*applied, *running) for url in re.findall(r"https?://[^,\s]+", text)}
+    instances = status.get("instances") or ()
+    running = [entry.get(field) or "" for entry in instances for field in ("etcdServers", "etcdServersOverrides")]
+    return {url for text in (*applied, *running) for url in re.findall(r"https?://[^,;\s]+", text)}
 
 
 def _is_outdated(binding: KubeObject, ca_digest: str, certificate: str) -> bool:

@@ -25,7 +25,7 @@ from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import may_be_replaced
 from etcd_operator.controllers.cluster.state.ca import Phase, parse_stored_ca
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_scheduling
-from etcd_operator.controllers.cluster.state.observation import Node, Observation, Placement
+from etcd_operator.controllers.cluster.state.observation import Node, Observation, Placement, RotationPartner
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
@@ -93,14 +93,14 @@ class Observer:
             placements,
             (responses, is_dns_failing),
             handshakes,
-            outdated_bindings,
+            (outdated_bindings, rotation_partners),
             nodes,
             server_urls,
         ) = await asyncio.gather(
             self._read_placements(inventory, refresh=refresh),
             asyncio.gather(self._members.query(inventory, recent), self._members.is_dns_failing(inventory, now)),
             self._members.probe_tls(inventory, now),
-            self._find_outdated_bindings(inventory, refresh=refresh),
+            self._read_rotation_waits(inventory, refresh=refresh),
             self._read_nodes(inventory),
             self._read_server_urls(inventory, refresh=refresh),
         )
@@ -117,6 +117,7 @@ class Observer:
             is_dns_failing=is_dns_failing,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,
+            rotation_partners=rotation_partners,
             accepted_bindings=await self._find_accepted_bindings(inventory, refresh=refresh),
             consumers=consumers,
             api_server_uses=uses,
@@ -200,12 +201,18 @@ class Observer:
         listed = await self._list_bindings(inventory, refresh=is_live)
         return bindings.accepted_bindings(listed, inventory.raw) if listed else None
 
-    async def _find_outdated_bindings(self, inventory: Inventory, *, refresh: bool) -> tuple[str, ...]:
+    async def _read_rotation_waits(
+        self, inventory: Inventory, *, refresh: bool
+    ) -> tuple[tuple[str, ...], tuple[RotationPartner, ...]]:
+        """Return the outdated bindings and the other EtcdClusters that a client CA rotation may have to wait for."""
         ca = parse_stored_ca("client", inventory.objects.secret_data(inventory.names.client_ca))
         if ca is None or ca.phase not in (Phase.TRUST, Phase.REISSUE):
-            return ()
-        listed = await bindings.list_bindings(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)
-        return bindings.outdated_bindings(listed, inventory.raw, ca.trust_bundle, inventory.objects)
+            return (), ()
+        listed = await bindings.list_whole_bindings(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)
+        partners = await bindings.read_rotation_partners(
+            self._kube if refresh else self._cache, listed, inventory.names
+        )
+        return bindings.outdated_bindings(listed, inventory.raw, ca.trust_bundle, inventory.objects), partners
 
     async def _read_nodes(self, inventory: Inventory) -> tuple[Node, ...] | None:
         """Return the nodes that were read with the objects, or retry if that read failed."""

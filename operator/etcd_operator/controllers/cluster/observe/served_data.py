@@ -9,6 +9,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, PODS, STATEFULSETS
+from etcd_operator.controllers.cluster.observe.bindings import list_bindings
 from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses
 from etcd_operator.core.apiserver.served_data import (
@@ -48,7 +49,7 @@ async def read_api_server_uses(
     former_tenants = sorted(filter(_OBJECT_NAME.fullmatch, marked.difference(namespaces)))
     tenants = (*namespaces, *former_tenants[:MAX_FORMER_TENANTS])
     lists = await asyncio.gather(*(_list_config_maps(reader, namespace, names) for namespace in tenants))
-    bindings = await cache.list_bindings(namespaces, (names.namespace, names.name), refresh=refresh)
+    bindings = await list_bindings(cache, settings.watch_namespaces, inventory.raw, refresh=refresh)
     copies = filter(None, map(ServedData.from_status, bindings.items))
     records = {served.api_server: served for served in copies}
     originals = (item for listed in lists for item in listed or () if is_record(item))

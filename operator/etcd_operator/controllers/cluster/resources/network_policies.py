@@ -16,6 +16,7 @@ from etcd_operator.core.kube.names import (
     CLUSTER_LABEL,
     HTTP_PORT,
     METRICS_PORT,
+    OVERRIDE_CLIENT_PREFIX,
     PEER_PORT,
     PURPOSE_LABEL,
     Manifest,
@@ -116,7 +117,8 @@ def _metrics_rules(applied: AppliedCluster, port: int) -> list[Manifest]:
 def _client_rule(applied: AppliedCluster) -> Manifest:
     """Allow `spec.access.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
     access = applied.spec.access
-    labeled_clients = pods({CLIENT_OF: applied.names.name})
-    binding_namespaces = [namespace(name) for name in sorted(access.binding_namespaces)]
-    peers = [*user_peers(access.from_), labeled_clients, *binding_namespaces] if access.from_ else []
+    name = applied.names.name
+    labeled_clients = [pods({CLIENT_OF: name}), pods({OVERRIDE_CLIENT_PREFIX + name: "true"})]
+    binding_namespaces = map(namespace, sorted(access.binding_namespaces))
+    peers = [*user_peers(access.from_), *labeled_clients, *binding_namespaces] if access.from_ else []
     return allow_from(peers, CLIENT_PORT, HTTP_PORT)

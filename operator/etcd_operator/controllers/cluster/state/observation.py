@@ -12,6 +12,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import Side
+from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
@@ -218,6 +219,20 @@ LEADER_MOVE_MEMORY = timedelta(minutes=30)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class RotationPartner:
+    """Another EtcdCluster that serves one of this cluster's API servers, and so must have the same client CA.
+
+    Attributes:
+        ca: Its client CA, or None if that is unreadable.
+        completed_phase: Its `status.clientCARotation.completedPhase`, if that describes the rotation in `ca`.
+    """
+
+    name: str
+    ca: StoredCA | None
+    completed_phase: str | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class ObservedBinding:
     """An ApiServerBinding that may use the cluster.
 
@@ -318,6 +333,8 @@ class Observation:
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)
     #: During a client CA rotation, the bindings whose API servers do not all trust the current CAs.
     outdated_bindings: tuple[str, ...] = ()
+    #: During a client CA rotation, the other EtcdClusters of those API servers.
+    rotation_partners: tuple[RotationPartner, ...] = ()
     #: The bindings that a deletion of the cluster waits for, as namespace/name. `None` if unknown.
     accepted_bindings: tuple[str, ...] | None = ()
     #: Read only while `spec.stops_when_unused` is true and a member has a pod. `None` if unknown.

@@ -5,15 +5,17 @@ their bindings refuse the cluster. `core.apiserver.served_data` explains the rec
 """
 
 from collections.abc import Callable
+from itertools import chain
 from urllib.parse import urlsplit
 
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
+from etcd_operator.core.apiserver.overrides import container_overrides
 from etcd_operator.core.apiserver.served_data import ServedData, describe_consent
 from etcd_operator.core.backup.restore_history import lineage
-from etcd_operator.core.kube.names import Names
+from etcd_operator.core.kube.names import Manifest, Names
 from etcd_operator.core.kube.views import Pod, Workload
 from etcd_operator.core.problem import list_names, sentences
 
@@ -113,13 +115,14 @@ def _has_moved(workload: Workload, container_name: str, names: Names) -> bool:
 
 
 def _names_other_etcd(pod: Pod, container_name: str, names: Names) -> bool:
-    containers = (item for item in pod.spec["containers"] if item["name"] == container_name)
+    container: Manifest = next((item for item in pod.spec["containers"] if item["name"] == container_name), {})
     try:
-        servers, _ = servers_and_prefix(next(containers, {}))
-        hosts = [urlsplit(server).hostname or names.client_service for server in split_servers(servers)]
+        servers, _ = servers_and_prefix(container)
+        urls = chain(split_servers(servers), *container_overrides(container).values())
+        hosts = [urlsplit(url).hostname or names.client_service for url in urls]
     except (UnreadableArgumentsError, ValueError):
         return False
-    return bool(hosts) and not any(_may_be_cluster(host, names) for host in hosts)
+    return bool(split_servers(servers)) and not any(_may_be_cluster(host, names) for host in hosts)
 
 
 def _may_be_cluster(host: str, names: Names) -> bool:

@@ -13,10 +13,15 @@ ends when all members present a certificate from the new CA. The operator cannot
 grace period. The API servers of ApiServerBindings report their progress, so the rotation waits for them unless the user
 forces it to continue.
 
+An API server has one CA bundle and one certificate for all of its EtcdClusters. These clusters are *partners*: none of
+them begins the next phase until all have completed the current one, for the same new CA.
+
 Peer and client traffic have separate CAs. `side` says which of the two is meant.
 """
 
+from dataclasses import replace
 from datetime import datetime, timedelta
+from typing import Literal
 
 from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Plan
@@ -36,6 +41,7 @@ from etcd_operator.controllers.cluster.state.ca import IssuerCA, Phase, StoredCA
 from etcd_operator.controllers.cluster.state.clients import clients_by_name
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.observation import RotationPartner
 from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, signing_ca
 from etcd_operator.core.kube import names as n
@@ -53,12 +59,12 @@ PHASE_COMPLETE_MESSAGES = {
     Phase.REISSUE: "No member presents a certificate from the old CA, so it is being removed.",
     Phase.DROP: "No member trusts the old CA. The rotation is complete.",
 }
+_PHASE_NAMES: dict[Phase, Literal["Trust", "Reissue"]] = {Phase.TRUST: "Trust", Phase.REISSUE: "Reissue"}
 
 
 def rotate_cas(state: ClusterState) -> Plan | None:
     """Advance the active CA rotation to its next phase, or start a rotation that is due."""
-    observed, applied = state.observed, state.applied
-    if not applied.bootstrapped:
+    if not state.applied.bootstrapped:
         return None
     rotating_ca = state.rotating_ca
     if rotating_ca is None:
@@ -67,19 +73,44 @@ def rotate_cas(state: ClusterState) -> Plan | None:
     # the user has removed the issuer from the spec. Start a new rotation in that case.
     if isinstance(rotating_ca.newest, IssuerCA) and ca_rotation_reason(state, rotating_ca.side):
         return _begin(state, (rotating_ca.side,))
+    if _is_withdrawn(state, rotating_ca):
+        reason = "Canceling the rotation of the client CA, because the spec no longer asks for the new CA."
+        source = provided_ca_secret_name(state.observed, "client")
+        return _store_phase(state, replace(rotating_ca, next=None), reason, provided_by=source)
     if next_phase_blocker(state, rotating_ca):
         return None
-    name = ca_secret_name(applied, rotating_ca.side)
-    secret_annotations = annotations_of(observed.objects.secrets.get(name))
-    rotation = {
-        key: secret_annotations[key]
-        for key in (rotate_annotation(rotating_ca.side), n.PROVIDED_BY)
-        if key in secret_annotations
-    }
-    issued_at = observed.at.isoformat(timespec="seconds")
-    manifest = secret(applied, name, rotating_ca.advance_rotation().data, issued_at=issued_at, rotation=rotation)
     reason = f"Rotating the {rotating_ca.side} CA. {PHASE_COMPLETE_MESSAGES[rotating_ca.phase]}"
+    return _store_phase(state, rotating_ca.advance_rotation(), reason)
+
+
+def _store_phase(state: ClusterState, ca: StoredCA, reason: str, *, provided_by: str = "") -> Plan:
+    name = ca_secret_name(state.applied, ca.side)
+    secret_annotations = annotations_of(state.observed.objects.secrets.get(name))
+    rotation = {
+        key: secret_annotations[key] for key in (rotate_annotation(ca.side), n.PROVIDED_BY) if key in secret_annotations
+    }
+    if provided_by:
+        rotation[n.PROVIDED_BY] = provided_by
+    issued_at = state.observed.at.isoformat(timespec="seconds")
+    manifest = secret(state.applied, name, ca.data, issued_at=issued_at, rotation=rotation)
     return Plan.of(Apply(manifest=manifest, absent=False, reason=reason))
+
+
+def _is_withdrawn(state: ClusterState, rotating_ca: StoredCA) -> bool:
+    """Whether the spec no longer asks for a new CA that a partner lacks, and that has not signed anything yet.
+
+    Such a rotation would wait for the partner forever, and the corrected spec would wait for the rotation.
+    """
+    new_ca = rotating_ca.next
+    if rotating_ca.side != "client" or new_ca is None:
+        return False
+    partner_cas = [partner.ca for partner in state.observed.rotation_partners if partner.ca]
+    is_lacking = any(ca.newest.cert_pem != new_ca.cert_pem for ca in partner_cas)
+    if not is_lacking or any(ca.signer.cert_pem == new_ca.cert_pem for ca in partner_cas):
+        return False
+    if user_ca := load_provided_ca(state.observed, "client"):
+        return user_ca.cert_pem != new_ca.cert_pem
+    return requested_issuer(state.observed, "client") is not None and not isinstance(new_ca, IssuerCA)
 
 
 def _begin(state: ClusterState, sides: tuple[Side, ...]) -> Plan | None:
@@ -133,11 +164,16 @@ def ca_rotation_reason(state: ClusterState, side: Side) -> str | None:
 
 def next_phase_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
     """Return what the next phase is waiting for, or `None` if it may begin."""
+    return _own_blocker(state, rotating_ca) or _describe_lagging_partners(state, rotating_ca)
+
+
+def _own_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
+    """Return why this cluster has not completed the current phase, or `None` if it has."""
     if message := _member_blocker(state, rotating_ca):
         return message
     if rotating_ca.phase is Phase.DROP:
         return None
-    if _waits_for_bindings(state):
+    if _waits_for_bindings(state, rotating_ca):
         return _describe_outdated_bindings(state, rotating_ca)
     deadline = _client_deadline(state, rotating_ca.side)
     if deadline and state.observed.at < deadline:
@@ -174,20 +210,65 @@ def client_rotation_status(state: ClusterState) -> ClientCARotation | None:
     ca = state.rotating_ca
     if ca is None or ca.side != "client" or ca.phase is Phase.DROP:
         return None
-    # The CA bundle is the same in both phases and differs in the next rotation. Its digest therefore identifies this
-    # rotation, and the annotation that forces this rotation cannot force a later one.
-    rotation_id = ca_bundle_digest(ca.trust_bundle)
+    is_awaited = bool(state.observed.rotation_partners) and _own_blocker(state, ca) is None
     return ClientCARotation(
-        id=rotation_id,
+        id=_rotation_id(ca),
         outdated_bindings=state.observed.outdated_bindings[:MAX_REPORTED_BINDINGS],
-        forced=state.observed.cluster.metadata.annotations.get(n.FORCE_CA_ROTATION) == rotation_id,
+        forced=_is_forced(state, ca),
+        completed_phase=_PHASE_NAMES[ca.phase] if is_awaited else None,
     )
 
 
+def _rotation_id(rotating_ca: StoredCA) -> str:
+    # The CA bundle is the same in both phases and differs in the next rotation. Its digest therefore identifies this
+    # rotation, and the annotation that forces this rotation cannot force a later one.
+    return ca_bundle_digest(rotating_ca.trust_bundle)
+
+
+def _is_forced(state: ClusterState, rotating_ca: StoredCA) -> bool:
+    return state.observed.cluster.metadata.annotations.get(n.FORCE_CA_ROTATION) == _rotation_id(rotating_ca)
+
+
+def _describe_lagging_partners(state: ClusterState, rotating_ca: StoredCA) -> str | None:
+    """Name a partner that has not completed the current phase of a client CA rotation, or `None` if all have."""
+    if rotating_ca.side != "client" or rotating_ca.phase is Phase.DROP or _is_forced(state, rotating_ca):
+        return None
+    partners = state.observed.rotation_partners
+    lagging = next((partner for partner in partners if not _has_completed_phase(partner, rotating_ca)), None)
+    if lagging is None:
+        return None
+    wait = f"Waiting for EtcdCluster {lagging.name}, which serves the same API server,"
+    if lagging.ca is not None and lagging.ca.newest.cert_pem == rotating_ca.newest.cert_pem:
+        return f"{wait} to complete this phase. Its status shows the progress."
+    return f"{wait} to rotate to the same CA. Set that CA in its spec.tls.client, or restore the previous one here."
+
+
+def _has_completed_phase(partner: RotationPartner, rotating_ca: StoredCA) -> bool:
+    if partner.ca is None or partner.ca.newest.cert_pem != rotating_ca.newest.cert_pem:
+        return False
+    if partner.ca.phase is rotating_ca.phase:
+        return partner.completed_phase == _PHASE_NAMES[rotating_ca.phase]
+    return partner.ca.phase is not Phase.TRUST
+
+
 def describe_stalled_rotation(state: ClusterState) -> str | None:
-    """Report the bindings that have not loaded the client Secret within `spec.tls.client.bindingTimeout`."""
+    """Report the bindings or partners that have not followed within `spec.tls.client.bindingTimeout`."""
     observed, ca, rotation = state.observed, state.rotating_ca, client_rotation_status(state)
-    if ca is None or rotation is None or not _waits_for_bindings(state) or _member_blocker(state, ca):
+    if ca is None or rotation is None or _member_blocker(state, ca):
+        return None
+    if _waits_for_bindings(state, ca):
+        cause = _describe_outdated_bindings(state, ca)
+        remedy = (
+            f"Repair the API servers, or set the annotation {n.FORCE_CA_ROTATION}={rotation.id} to continue without "
+            "them. If you set the annotation, those API servers lose access to etcd until they restart."
+        )
+    elif rotation.completed_phase and (lagging := _describe_lagging_partners(state, ca)):
+        cause = lagging
+        remedy = (
+            f"If you set the annotation {n.FORCE_CA_ROTATION}={rotation.id} instead, the API server loses access to "
+            "one of the clusters."
+        )
+    else:
         return None
     ca_secret = observed.objects.secrets.get(state.applied.names.client_ca)
     phase_started_at = timestamp_or(annotations_of(ca_secret).get(n.ISSUED_AT), observed.at)
@@ -196,15 +277,14 @@ def describe_stalled_rotation(state: ClusterState) -> str | None:
         return None
     return sentences(
         f"The client CA rotation has stalled for more than {timeout}, and the old CA is still trusted.",
-        _describe_outdated_bindings(state, ca),
-        f"Repair the API servers, or set the annotation {n.FORCE_CA_ROTATION}={rotation.id} to continue without them.",
-        "If you set the annotation, those API servers lose access to etcd until they restart.",
+        cause,
+        remedy,
     )
 
 
-def _waits_for_bindings(state: ClusterState) -> bool:
-    rotation = client_rotation_status(state)
-    return rotation is not None and bool(rotation.outdated_bindings) and not rotation.forced
+def _waits_for_bindings(state: ClusterState, rotating_ca: StoredCA) -> bool:
+    is_outdated = rotating_ca.side == "client" and bool(state.observed.outdated_bindings)
+    return is_outdated and not _is_forced(state, rotating_ca)
 
 
 def _describe_outdated_bindings(state: ClusterState, rotating_ca: StoredCA) -> str:
