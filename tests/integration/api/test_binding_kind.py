@@ -17,6 +17,10 @@ def binding(name: str, /, **spec: Any) -> Manifest:
     return {**head, "metadata": {"name": name}, "spec": defaults | spec}
 
 
+def override(resource: str, cluster: str) -> Manifest:
+    return {"resource": resource, "clusterRef": {"name": cluster}}
+
+
 @pytest.mark.parametrize(
     ("spec", "field", "message"),
     [
@@ -32,6 +36,10 @@ def binding(name: str, /, **spec: Any) -> Manifest:
         ({"endpoints": "All"}, "spec.endpoints", "supported values"),
         ({"target": {"manual": {}}, "deletionPolicy": "Revert"}, "spec.deletionPolicy", "must be Retain for a manual"),
         ({"target": {"manual": {}}, "stackedEtcd": "Retire"}, "spec.stackedEtcd", "only with spec.target.kubeadm"),
+        ({"overrides": [override("events", "a")]}, "spec.overrides", "must name other EtcdClusters"),
+        ({"overrides": [override("event", "e")]}, "spec.overrides[0].resource", "supported values"),
+        ({"overrides": [override("widgets.example.com", "e")]}, "spec.overrides[0].resource", "supported values"),
+        ({"overrides": [override("events", "e"), override("events", "f")]}, "spec.overrides[1]", "Duplicate value"),
     ],
 )
 def test_invalid_spec_is_rejected(kubectl: Kubectl, spec: Manifest, field: str, message: str) -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, get_args
 from uuid import uuid4
 
 import pytest
@@ -12,7 +12,7 @@ import pytest
 from devtools.helm import Helm
 from devtools.project import OPERATOR
 from etcd_operator.api.base import API_VERSION, GROUP, MIGRATION_UID
-from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS
+from etcd_operator.api.binding import MAX_OVERRIDES, MIGRATION_INSTRUCTIONS, OverridableResource
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
@@ -37,7 +37,7 @@ POLICY = {
 OWN_RESOURCES = {"apiGroups": [GROUP], "resources": ["*"], "verbs": ["create", "patch", "delete"]}
 TENANT_RULES = [
     OWN_RESOURCES,
-    {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a-client", "mine"], "verbs": ["get"]},
+    {"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["a-client", "e-client", "mine"], "verbs": ["get"]},
     {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "resourceNames": ["mine"], "verbs": ["update"]},
     {"apiGroups": ["apps"], "resources": ["deployments"], "resourceNames": ["mine"], "verbs": ["patch"]},
     {**OWN_RESOURCES, "resourceNames": ["mine"], "verbs": ["restore"]},
@@ -61,6 +61,13 @@ def resource(kind: str, annotations: Manifest | None = None, **spec: Any) -> Man
     fields = {name: value for name, value in (VALID_SPECS[kind] | spec).items() if value is not None}
     metadata = {"name": "b", "annotations": annotations or {}}
     return {"apiVersion": API_VERSION, "kind": kind, "metadata": metadata, "spec": fields}
+
+
+def overrides_to(cluster: str) -> list[Manifest]:
+    """Build the longest list of overrides. It has more entries than the policy has checks for Secrets."""
+    return [
+        {"resource": name, "clusterRef": {"name": cluster}} for name in get_args(OverridableResource)[:MAX_OVERRIDES]
+    ]
 
 
 def with_cluster_spec(**spec: Any) -> Iterator[Manifest]:
@@ -178,6 +185,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
         yield "may not restore", [resource("EtcdRestore", None, **{"from": {field: THEIRS}})]
     yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
+    yield "Secret x-client", [resource("ApiServerBinding", overrides=overrides_to("x"))]
     yield "Secret theirs", [resource("ApiServerBinding", target={"kubeadm": {"kubeconfigRef": THEIRS}})]
     yield (
         "Secret theirs",
@@ -216,6 +224,7 @@ def allowed_objects() -> Iterator[Manifest]:
     yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}})
     yield from with_cluster_spec(options={"extra": {"log-level": "debug"}})
     yield resource("ApiServerBinding", target={"deployment": MINE})
+    yield resource("ApiServerBinding", overrides=overrides_to("e"))
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,10 @@
 """A tenant's hosted kube-apiserver: its Deployment, its pods, and the etcd that it used before it was bound.
 
 Like the real program, a pod reads its flags and its CA bundle once, reloads its client certificate, and reconnects to
-whichever etcd answers at its address. It is ready while it can read its prefix.
+whichever etcd answers at its address. It is ready while it can read its prefix in each of its etcd clusters.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 from urllib.parse import urlsplit
 
@@ -25,6 +25,9 @@ from support.manifests import annotations, is_ready, is_terminating, secret_data
 #: ignores the container's arguments.
 GitConfig = Literal["no etcd", "old etcd", "script"]
 CONTAINER = "kube-apiserver"
+PODS, LEASES = "/pods", "coordination.k8s.io/leases"
+#: An etcd outside the simulation, which always responds.
+FOREIGN_ETCD = "https://foreign:2379"
 _SCRIPT = "/entrypoint.sh"
 _TEMPLATE_HASH = "pod-template-hash"
 _REVISION = "deployment.kubernetes.io/revision"
@@ -32,12 +35,32 @@ _REVISION = "deployment.kubernetes.io/revision"
 
 @dataclass
 class Instance:
-    """A running kube-apiserver. `etcd` is the member that it was connected to in the last pass."""
+    """A running kube-apiserver.
+
+    Attributes:
+        members: The members that it was connected to in the last pass, by the resource as --etcd-servers-overrides
+            writes it, and "" for --etcd-servers. Empty unless all its etcd clusters responded.
+    """
 
     flags: dict[str, str]
     trusted: bytes
     certificate: bytes = b""
-    etcd: Process | None = None
+    members: dict[str, Process] = field(default_factory=dict)
+
+    def member_for(self, resource: str) -> Process | None:
+        return self.members.get(resource) or self.members.get("")
+
+    @property
+    def etcd(self) -> Process | None:
+        """The member that has the tenant's objects, which are all pods."""
+        return self.member_for(PODS)
+
+    @property
+    def servers(self) -> dict[str, list[str]]:
+        """The URLs, with the same keys as `members`."""
+        entries = filter(None, self.flags.get("etcd-servers-overrides", "").split(","))
+        overrides = {entry.partition("#")[0]: entry.partition("#")[2].split(";") for entry in entries}
+        return {"": list(filter(None, self.flags.get("etcd-servers", "").split(","))), **overrides}
 
     @property
     def prefix(self) -> str:
@@ -175,13 +198,14 @@ class ApiServer:
             self.instances[name] = Instance(flags=self._flags(pod), trusted=files.get("ca.crt", b""))
         instance = self.instances[name]
         instance.certificate = (files or {}).get("tls.crt", instance.certificate)
-        instance.etcd = self._connect(instance)
+        instance.members = self._connect_all(instance)
         self._report(pod, instance)
 
     def renew_leases(self) -> None:
         etcd = self._kubernetes.etcd
         for name, instance in self.instances.items():
-            leader = etcd.leader_of(instance.etcd) if instance.etcd else None
+            member = instance.member_for(LEASES)
+            leader = etcd.leader_of(member) if member else None
             if leader and not leader.data.applied.alarms:
                 etcd.append(leader, f"renew {identity_lease_key(instance.prefix, name).decode()}")
 
@@ -216,11 +240,23 @@ class ApiServer:
         if container["command"][0] == _SCRIPT:
             return {"etcd-servers": self._old_url}
         words = (*container["command"][1:], *container.get("args", ()))
-        return dict(word.removeprefix("--").split("=", 1) for word in words)
+        flags: dict[str, str] = {}
+        for name, _, value in (word.removeprefix("--").partition("=") for word in words):
+            flags[name] = f"{flags[name]},{value}" if name in flags and name.startswith("etcd-servers") else value
+        return flags
 
-    def _connect(self, instance: Instance) -> Process | None:
+    def _connect_all(self, instance: Instance) -> dict[str, Process]:
+        members = {}
+        for resource, urls in instance.servers.items():
+            if member := self._connect(instance, urls):
+                members[resource] = member
+            elif urls != [FOREIGN_ETCD]:
+                return {}
+        return members
+
+    def _connect(self, instance: Instance, urls: list[str]) -> Process | None:
         """Return a member that lets the instance read its prefix."""
-        for url in filter(None, instance.flags.get("etcd-servers", "").split(",")):
+        for url in urls:
             tls = TLSIdentity(ca=instance.trusted, cert=instance.certificate, key=b"")
             for process in self._resolve(url):
                 if self._accepts(process, tls, instance.prefix):

@@ -15,14 +15,14 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.runtime.controller import BLOCKED_BACKOFF
 from model.simulator.product.api_servers import GitConfig
-from model.simulator.product.mishaps import MISHAPS
+from model.simulator.product.mishaps import MISHAPS, share_prefix
 from model.simulator.product.operations import CLIENT_CAS, NEWER, OLDER, OPERATIONS, Scene, bind_tenant, choose_backup
 from model.simulator.product.promises import require
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE, ClientCA
 from model.simulator.product.waits import check_waits
-from model.simulator.product.world import MIGRATION_TARGET
-from support.manifests import is_terminating
+from model.simulator.product.world import MIGRATION_TARGET, NEIGHBORS
+from support.manifests import is_ready, is_terminating
 
 MAX_EPISODES = 3
 CONSENT, LASTING_FAULTS = "the user accepts a loss", "faults outlast all deadlines"
@@ -41,6 +41,12 @@ def _key_ages(scene: Scene) -> list[KeyAges | None]:
 FEATURES: dict[str, Callable[[Scene], object]] = {
     "a Bound binding": lambda scene: scene.names("ApiServerBinding", "Bound"),
     "two Bound tenants": lambda scene: len(scene.names("ApiServerBinding", "Bound")) == 2,
+    "a Bound binding with overrides": lambda scene: any(
+        raw["spec"]["overrides"] and is_ready(raw) for raw in scene.objects("ApiServerBinding")
+    ),
+    "a shared prefix": lambda scene: (
+        scene.names("ApiServerBinding", "Manual") and scene.names("ApiServerBinding", "Bound")
+    ),
     "a refused binding": lambda scene: scene.names("ApiServerBinding", "Degraded"),
     "enforced access control": lambda scene: scene.status.get("accessControl", {}).get("phase") == "Enforced",
     "a provided CA": lambda scene: scene.spec.tls.client.mode == "Provided" and scene.status.get("phase") == "Ready",
@@ -118,8 +124,15 @@ class History:
         if not self._scenes or (pairs and self._random.random() < 0.7):
             self._create_cluster("a", [name for pair in pairs for name in pair], is_empty=False)
         for pair in pairs:
+            self._add_neighbors()
             self._run_episode(self._random.choice(list(self._scenes.values())), pair)
         self._check_end()
+
+    def _add_neighbors(self) -> None:
+        """Let later episodes also happen in the clusters that were created for overrides."""
+        for name in [NEIGHBORS[cluster] for cluster in self._scenes]:
+            if self._world.store.get("EtcdCluster", name):
+                self._scenes.setdefault(name, Scene(self._world, name, self._random))
 
     def _note(self, text: str) -> None:
         self.log.append(f"  step {self._world.steps}: {text}")
@@ -140,8 +153,12 @@ class History:
         self._scenes[name] = scene
         if not is_empty:
             self._world.applications.add(name)
+            if scene.chance(0.2):
+                OPERATIONS["overrides"].prepare(scene)
             for _ in range(self._random.choice([0, 1, 2, 4])):
                 bind_tenant(scene)
+            if scene.chance(0.2):
+                share_prefix(scene)
         self._world.settle()
         self._world.user.fill(name, 0 if is_empty else self._random.choice([0, 150]))
 
@@ -223,6 +240,7 @@ class History:
         world, version = self._world, self._world.store.version
         for tenant in scene.names("ApiServerBinding"):
             world.user.acknowledge_stray_writes(tenant)
+            world.user.accept_move(tenant)
         if world.status("EtcdBackupSchedule", f"{scene.cluster}-auto").get("heldBackups"):
             world.user.accept_last_backup(scene.cluster)
         if ACCEPT_DATA in world.describe():

@@ -13,18 +13,20 @@ from typing import Any
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.migration import CANCELABLE_PHASES
 from etcd_operator.api.units import Quantity
+from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import DEFRAGMENT, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from model.simulator.product.promises import PUBLIC_PREFIX, READER
 from model.simulator.product.simulation import Simulation
-from model.simulator.product.user import MIGRATION, STORE, ClientCA
-from model.simulator.product.world import CLUSTERS, TENANTS, cluster_of
+from model.simulator.product.user import MIGRATION, STORE, ClientCA, overrides_for
+from model.simulator.product.world import CLUSTERS, NEIGHBORS, TENANTS, cluster_of
 from model.simulator.store import Propagation
-from support.manifests import is_terminating
+from support.manifests import is_ready, is_terminating
 
 NEWER, OLDER = "3.7.3", "3.6.16"
 CLIENT_CAS: tuple[ClientCA, ...] = ("Managed", "Provided", "Issuer", "ClusterIssuer")
 PROPAGATIONS: tuple[Propagation, ...] = ("Background", "Foreground", "Orphan")
+_OVERRIDABLE = ("events", "leases.coordination.k8s.io", "pods")
 _parse_spec = lru_cache(maxsize=8)(EtcdClusterSpec.model_validate_json)
 
 
@@ -49,6 +51,11 @@ class Scene:
     def has_tls(self) -> bool:
         return self.spec.tls.client.mode != "Disabled"
 
+    @property
+    def tenants(self) -> list[str]:
+        """The tenants whose hosted API server has a binding to the cluster."""
+        return [name for name in self.names("ApiServerBinding") if name in TENANTS]
+
     def edit(self, **patch: Any) -> None:
         self.world.user.edit("EtcdCluster", self.cluster, **patch)
 
@@ -62,7 +69,7 @@ class Scene:
         """Return the objects of a kind that refer to the cluster."""
         listed = self.world.store.all(kind)
         if kind == "ApiServerBinding":
-            return [raw for raw in listed if raw["spec"]["clusterRef"]["name"] == self.cluster]
+            return [raw for raw in listed if (CLUSTERS[self.cluster], self.cluster) in clusters_of_binding(raw)]
         return [raw for raw in listed if cluster_of(raw["metadata"]["name"]) == self.cluster]
 
     def names(self, kind: str, *phases: str) -> list[str]:
@@ -126,7 +133,11 @@ def _rotate_ca(scene: Scene) -> None:
     if not scene.has_tls:
         return
     if scene.chance():
-        scene.edit(tls={"client": scene.world.user.client_tls(scene.cluster, scene.random.choice(CLIENT_CAS))})
+        client = scene.world.user.client_tls(scene.cluster, scene.random.choice(CLIENT_CAS))
+        scene.edit(tls={"client": client})
+        neighbor = Scene(scene.world, NEIGHBORS[scene.cluster], scene.random)
+        if neighbor.status and neighbor.has_tls and scene.chance(0.7):
+            neighbor.edit(tls={"client": client})
     scene.annotate(scene.random.choice([ROTATE_CLIENT, ROTATE_PEER]))
 
 
@@ -236,7 +247,34 @@ def bind_tenant(scene: Scene) -> None:
         user.sync_api_server(tenant)
     is_first_switch = api_server.git_config == "old etcd" and ("ApiServerBinding", tenant) not in user.specs
     prefix = scene.random.choice([f"/{tenant}", f"/{tenant}", "/shared"])
-    user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, acceptDifferentData=is_first_switch)
+    fields: Manifest = {"acceptDifferentData": is_first_switch, "sharePrefix": scene.chance(0.3)}
+    if scene.world.store.get("EtcdCluster", NEIGHBORS[scene.cluster]):
+        fields["overrides"] = overrides_for(scene.cluster, *_choose_resources(scene))
+    user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, **fields)
+
+
+def _choose_resources(scene: Scene) -> list[str]:
+    return [resource for resource in _OVERRIDABLE if scene.chance()]
+
+
+def _have_neighbor_and_tenant(scene: Scene) -> None:
+    if scene.world.store.get("EtcdCluster", NEIGHBORS[scene.cluster]) is None:
+        if scene.spec.tls.client.mode == "Managed" and scene.chance(0.8):
+            scene.edit(tls={"client": scene.world.user.client_tls(scene.cluster, "Provided")})
+        scene.world.user.create_neighbor(scene.cluster, members=scene.random.choice([1, 3]))
+    if not scene.tenants:
+        bind_tenant(scene)
+
+
+def _change_overrides(scene: Scene) -> None:
+    """Move resources, and usually accept that. The second binding of a shared prefix is sometimes forgotten."""
+    resources, tenant = _choose_resources(scene), scene.random.choice(scene.tenants or TENANTS)
+    bindings = [tenant, f"{tenant}-second"] if scene.chance(0.8) else [tenant]
+    for binding in bindings:
+        scene.world.user.override(binding, *resources)
+    scene.world.step()
+    for binding in bindings if scene.chance(0.7) else ():
+        scene.world.user.accept_move(binding)
 
 
 def _create_migration(scene: Scene) -> None:
@@ -350,6 +388,14 @@ OPERATIONS: dict[str, Operation] = {
         start=bind_tenant,
         revert=lambda scene: scene.world.user.delete("ApiServerBinding", scene.random.choice(TENANTS)),
         is_active=lambda scene: scene.names("ApiServerBinding", "Pending", "RollingOut"),
+    ),
+    "overrides": Operation(
+        prepare=_have_neighbor_and_tenant,
+        start=_change_overrides,
+        revert=_change_overrides,
+        is_active=lambda scene: any(
+            raw["spec"]["overrides"] and not is_ready(raw) for raw in scene.objects("ApiServerBinding")
+        ),
     ),
     "migration": Operation(
         prepare=_create_migration,

@@ -17,7 +17,7 @@ from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
 from model.simulator.auth import common_name
 from model.simulator.etcd import Data, Process, Volume
-from model.simulator.product.api_servers import ApiServer, Instance
+from model.simulator.product.api_servers import PODS, ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
 from model.simulator.tls import is_trusted
@@ -105,6 +105,8 @@ class Promises:
         lost = self._ledger.of_tenant[tenant] - keys
         if tenant in self._ledger.bound_tenants:
             lost -= in_old_etcd
+        if tenant in self._ledger.moving_tenants:
+            lost &= self._ledger.written_to[cluster_of(instance.etcd.name)]
         require(1, not lost, f"the API server of {tenant} runs on data without {_some(lost)}")
         self._ledger.bound_tenants.add(tenant)
         self._last_used[tenant] = instance.etcd.data
@@ -310,15 +312,33 @@ class Promises:
 
     def _check_ready_binding(self, raw: Manifest) -> None:
         tenant, spec = raw["metadata"]["name"], raw["spec"]
+        self._check_shared_prefix(raw)
+        if "manual" in spec["target"]:
+            return
+        expected = {"": spec["clusterRef"]["name"]}
+        for entry in spec["overrides"]:
+            plural, _, group = entry["resource"].partition(".")
+            expected[f"{group}/{plural}"] = entry["clusterRef"]["name"]
+        if tenant in self._ledger.moving_tenants and self._world.api_servers[tenant].instances:
+            self._ledger.moving_tenants.remove(tenant)
+            self._ledger.of_tenant[tenant] &= self._ledger.written_to[expected.get(PODS, expected[""])]
         for instance in self._world.api_servers[tenant].instances.values():
-            if instance.etcd is None or "manual" in spec["target"]:
+            if instance.etcd is None:
                 continue
-            is_bound = (
-                cluster_of(instance.etcd.name) == spec["clusterRef"]["name"] and instance.prefix == spec["prefix"]
-            )
-            require(2, is_bound, f"binding {tenant} is Ready, but its API server uses {instance.etcd.name}")
+            actual = {resource: cluster_of(member.name) for resource, member in instance.members.items()}
+            is_bound = actual == expected and instance.prefix == spec["prefix"]
+            require(2, is_bound, f"binding {tenant} is Ready, but its API server uses {actual}")
             lost = self._ledger.of_tenant[tenant] - instance.etcd.data.keys
             require(2, not lost, f"binding {tenant} is Ready, but its API server lacks {_some(lost)}")
+
+    def _check_shared_prefix(self, raw: Manifest) -> None:
+        """A binding that has not opted in is not Ready next to another one of its namespace on the same prefix."""
+        binding = KubeObject(raw)
+        for other in map(KubeObject, self._world.store.all("ApiServerBinding")):
+            is_sibling = other.namespace == binding.namespace and other.name != binding.name
+            has_same_keys = all(other.spec[field] == binding.spec[field] for field in ("clusterRef", "prefix"))
+            if is_sibling and has_same_keys and other.status.get("arguments"):
+                require(7, binding.spec["sharePrefix"], f"binding {binding.name} shares its prefix with {other.name}")
 
     def _check_ready_backup(self, raw: Manifest) -> None:
         name = raw["metadata"]["name"]

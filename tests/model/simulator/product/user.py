@@ -19,9 +19,10 @@ from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
 from model.simulator.issuer import Issuer
 from model.simulator.migration_pods import SOURCE_URL
+from model.simulator.product.api_servers import FOREIGN_ETCD
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
 from model.simulator.product.ledger import RestoreIntent
-from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
+from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, NEIGHBORS, TENANTS, ProductWorld, cluster_of
 from model.simulator.restores import Backup
 from model.simulator.store import Propagation
 from model.simulator.users import log_entry
@@ -35,7 +36,7 @@ STORE = {"s3": {"bucket": "etcd"}}
 MIGRATION = f"{MIGRATION_TARGET}-move"
 #: The minutes between two runs of a schedule.
 SCHEDULE_MINUTES = 30
-_UNSUPPORTED_FLAG = "--etcd-servers-overrides=/events#https://events:2379"
+_UNSUPPORTED_FLAG = f"--etcd-servers-overrides=/events#{FOREIGN_ETCD}"
 _MODELS: Mapping[str, type[ApiModel]] = {
     model.__name__: model
     for model in (EtcdCluster, EtcdBackup, EtcdBackupSchedule, EtcdRestore, ApiServerBinding, EtcdMigration)
@@ -58,7 +59,7 @@ class User:
 
     def create(self, kind: str, name: str, spec: Manifest, annotations: Mapping[str, str] | None = None) -> bool:
         """Create an object with the defaults of its CRD. Return False if it exists or its namespace is terminating."""
-        namespace = name if name in TENANTS else CLUSTERS[cluster_of(name)]
+        namespace = cluster_of(name) if cluster_of(name) in TENANTS else CLUSTERS[cluster_of(name)]
         if self._store.get(kind, name) or is_terminating(self._store.get("Namespace", namespace)):
             return False
         metadata = {"name": name, "namespace": namespace, "annotations": dict(annotations or {})}
@@ -171,6 +172,16 @@ class User:
         spec = {"members": 1, "tls": tls, "proxy": {"enabled": False}, "access": {"bindingNamespaces": list(TENANTS)}}
         self.create("EtcdCluster", name, merged(spec, fields))
 
+    def create_neighbor(self, cluster: str, **fields: Any) -> None:
+        """Create the other cluster of the namespace, with the same CA, access control and tenants as this one."""
+        spec = self.specs["EtcdCluster", cluster]
+        shared = {field: copy.deepcopy(spec[field]) for field in ("tls", "accessControl", "access")}
+        self.create_cluster(NEIGHBORS[cluster], **shared, **fields)
+
+    def replace_provided_ca(self, cluster: str) -> None:
+        ca = generate_ca(cluster, self._world.now)
+        self._create_secret(f"{cluster}-own-ca", {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem})
+
     def client_tls(self, cluster: str, client_ca: ClientCA) -> Manifest:
         """Return the fields of `spec.tls.client` that select a CA. Both clusters name the same ClusterIssuer."""
         fields: Manifest = {"mode": client_ca, "secretRef": None, "issuerRef": None}
@@ -186,8 +197,7 @@ class User:
     def _create_secrets(self, cluster: str) -> None:
         """Create the user's own Secrets, unless they exist."""
         if self._store.get("Secret", f"{cluster}-own-ca") is None:
-            ca = generate_ca(cluster, self._world.now)
-            self._create_secret(f"{cluster}-own-ca", {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem})
+            self.replace_provided_ca(cluster)
             self._create_secret(cluster + IDENTITY_SUFFIX, {"key.txt": KEY_FILE.encode()})
 
     def _create_secret(self, name: str, data: Mapping[str, bytes]) -> None:
@@ -287,6 +297,19 @@ class User:
         if self.create("ApiServerBinding", tenant, spec) and spec.get("acceptDifferentData"):
             self._ledger.leaving_old_etcd.add(tenant)
 
+    def override(self, binding: str, *resources: str) -> None:
+        """Store exactly these resources in the neighbor of the binding's cluster."""
+        if live := self._store.get("ApiServerBinding", binding):
+            self.edit(
+                "ApiServerBinding", binding, overrides=overrides_for(live["spec"]["clusterRef"]["name"], *resources)
+            )
+
+    def bind_second_api_server(self, tenant: str, **fields: Any) -> None:
+        """Create the manual binding `TENANT-second` with the cluster, prefix and overrides of the tenant's binding."""
+        if live := self._store.get("ApiServerBinding", tenant):
+            same = {field: copy.deepcopy(live["spec"][field]) for field in ("clusterRef", "prefix", "overrides")}
+            self.create("ApiServerBinding", f"{tenant}-second", {**same, "target": {"manual": {}}, **fields})
+
     def sync_api_server(self, tenant: str) -> None:
         """Apply the tenant's Deployment from Git."""
         api_server = self._world.api_servers[tenant]
@@ -316,6 +339,11 @@ class User:
             self._ledger.leaving_old_etcd.add(tenant)
             self.annotate("ApiServerBinding", tenant, ACKNOWLEDGE_STRAY_WRITES, incident["id"])
 
+    def accept_move(self, binding: str) -> None:
+        if move_id := self._world.status("ApiServerBinding", binding).get("moveID"):
+            self._ledger.moving_tenants.add(binding)
+            self.annotate("ApiServerBinding", binding, ACCEPT_DATA, move_id)
+
     def accept_other_data(self, cluster: str) -> None:
         """Give up what the tenants wrote to earlier EtcdClusters of this name."""
         if live := self._store.get("EtcdCluster", cluster):
@@ -335,6 +363,11 @@ class User:
         self._create_secret(f"{MIGRATION}-tls", dict.fromkeys(("ca.crt", "tls.crt", "tls.key"), b"a"))
         source = {"endpoints": [SOURCE_URL], "tlsRef": {"name": f"{MIGRATION}-tls"}}
         self.create("EtcdMigration", MIGRATION, {"source": source, "clusterRef": {"name": MIGRATION_TARGET}})
+
+
+def overrides_for(cluster: str, *resources: str) -> list[Manifest]:
+    """Return the `spec.overrides` that stores the resources in the neighbor of a cluster."""
+    return [{"resource": resource, "clusterRef": {"name": NEIGHBORS[cluster]}} for resource in resources]
 
 
 def _field_set(patch: object) -> Manifest:

@@ -1,4 +1,4 @@
-"""The whole product in one simulation: all six controllers, two EtcdClusters, a store, two tenants, and a source etcd.
+"""The whole product in one simulation: all six controllers, four EtcdClusters, a store, two tenants, and a source etcd.
 
 The store has one name space for each kind, so every object has a name that is unique across namespaces. The proxy and
 kubeadm targets are not simulated.
@@ -25,7 +25,9 @@ from model.simulator.store import Store
 from support.manifests import is_terminating
 
 #: The namespace of each EtcdCluster. Only `b` is the target of a migration.
-CLUSTERS = {"a": "ns", "b": "ns-b"}
+CLUSTERS = {"a": "ns", "b": "ns-b", "e": "ns", "f": "ns-b"}
+#: The other EtcdCluster in each one's namespace. A binding's overrides name it.
+NEIGHBORS = {"a": "e", "e": "a", "b": "f", "f": "b"}
 MIGRATION_TARGET = "b"
 TENANTS = ("red", "blue")
 #: Clients write once in this many steps, which keeps the logs short.
@@ -152,7 +154,7 @@ class ProductWorld:
         for tenant, api_server in self.api_servers.items():
             api_server.renew_leases()
             for instance in api_server.instances.values():
-                if instance.etcd and (key := self._put(instance.etcd, f"{instance.prefix}/{tenant}-")):
+                if instance.etcd and (key := self._put(instance.etcd, f"{instance.prefix}/pods/{tenant}-")):
                     self.ledger.of_tenant[tenant].add(key)
         if not self.source.fences and self.store.all("EtcdMigration"):
             self.source.values.append(f"/source/{len(self.source.values)}")

@@ -13,7 +13,7 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from etcd_operator.agent.apiserver.node_files import Disk
-from etcd_operator.agent.apiserver.preflight import PreflightProbe
+from etcd_operator.agent.apiserver.preflight import EtcdProber, PreflightProbe
 from etcd_operator.agent.apiserver.record import RECORD_PATH, SAVED_MANIFEST_PATH, ReplacementStore
 from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.clients.etcd.keyspace import StorageConfig
@@ -144,6 +144,42 @@ def test_revert_with_stay_requires_same_etcd(node: Node, reported: PreflightProb
         f"old {OLD_FLAGS['etcd-cafile']}".encode(),
         CERTIFICATE["ca.crt"],
     ]
+
+
+OVERRIDE_SERVER = "https://192.0.2.7:32400"
+
+
+def probe_with_override(override: PreflightProbe) -> EtcdProber:
+    return lambda target, current: override if target.servers == (OVERRIDE_SERVER,) else SAME
+
+
+@pytest.mark.parametrize(
+    ("reported", "reason"),
+    [
+        (PreflightProbe(target_ids={OVERRIDE_SERVER: "e"}), ""),
+        (PreflightProbe(target_ids={OVERRIDE_SERVER: "other"}), "ClusterIDMismatch"),
+        (PreflightProbe(target_errors={OVERRIDE_SERVER: "refused"}), "EndpointUnreachable"),
+    ],
+)
+def test_etcd_of_an_override_is_checked_from_the_node(node: Node, reported: PreflightProbe, reason: str) -> None:
+    flags = {**NEW_FLAGS, "etcd-servers-overrides": f"/events#{OVERRIDE_SERVER}"}
+    task = plan(flags=flags, override_cluster_ids={"events": "e"})
+    assert switch(node, task, prober=probe_with_override(reported)).reason == reason
+    assert node.flags == (OLD_FLAGS if reason else flags)
+
+
+@pytest.mark.parametrize(("resource", "reason"), [("events", ""), ("pods", "ClusterIDMismatch")])
+def test_revert_does_not_split_a_resource_between_two_etcds(node: Node, resource: str, reason: str) -> None:
+    flags = {**NEW_FLAGS, "etcd-servers-overrides": f"/{resource}#{OVERRIDE_SERVER}"}
+    switch(node, plan(flags=flags))
+
+    def probe(original: StorageConfig, current: StorageConfig | None) -> PreflightProbe:
+        is_override = current is not None and current.servers == (OVERRIDE_SERVER,)
+        return PreflightProbe(target_ids={OLD_SERVERS: "c"}, current_ids={"any": "e" if is_override else "c"})
+
+    original = {name: OLD_FLAGS.get(name) for name in flags}
+    revert = plan(flags=original, observed_flags=flags, verify_target=False, require_same_etcd=True)
+    assert switch(node, revert, certificate={}, prober=probe).reason == reason
 
 
 def test_later_unhealthy_api_server_is_not_rolled_back(node: Node) -> None:

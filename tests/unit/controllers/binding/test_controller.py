@@ -96,6 +96,10 @@ class FakeKube:
         before = self.objects.get((manifest["kind"], metadata["namespace"], metadata["name"]), {})
         self.put(manifest["kind"], metadata["name"], merged(before, manifest), metadata["namespace"])
 
+    async def delete(self, resource: Resource, namespace: str, name: str, **_: Any) -> None:
+        self.writes.append(f"delete {resource.kind} {name}")
+        self.objects.pop((resource.kind, namespace, name), None)
+
     async def apply_status(self, manifest: Manifest) -> None:
         metadata = manifest["metadata"]
         self.writes.append(f"status {metadata['name']}")

@@ -151,7 +151,7 @@ class Tenant(hosted.FakeKube):
         stamped = {**metadata, "creationTimestamp": datetime.now(UTC).isoformat()}
         self.put(manifest["kind"], metadata["name"], {**manifest, "metadata": stamped}, metadata["namespace"])
 
-    async def delete(self, resource: Resource, namespace: str, name: str, *, uid: str = "") -> None:
+    async def delete(self, resource: Resource, namespace: str, name: str, **_: Any) -> None:
         self.objects.pop((resource.kind, namespace, name), None)
 
 

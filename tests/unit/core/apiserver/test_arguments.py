@@ -13,7 +13,6 @@ from etcd_operator.core.apiserver.arguments import (
     LIST_FLAGS,
     UnreadableArgumentsError,
     flags,
-    overrides,
     with_etcd_flags,
 )
 
@@ -98,17 +97,6 @@ def patched(before: dict[str, Any], desired: dict[str, str | None]) -> dict[str,
 )
 def test_flag_parsing_matches_kube_apiserver(command: list[str], args: list[str], found: dict[str, str]) -> None:
     assert flags(container(command, args)) == found
-
-
-def test_overrides_are_returned() -> None:
-    assert (
-        overrides(container(["kube-apiserver"], ["--etcd-servers-overrides", "/events#http://e"])) == "/events#http://e"
-    )
-
-
-@pytest.mark.parametrize("args", [["--etcd-servers=x"], ["--etcd-servers-overrides="]], ids=["absent", "empty"])
-def test_absent_or_empty_overrides_return_none(args: list[str]) -> None:
-    assert overrides(container(["kube-apiserver"], args)) is None
 
 
 LINE = f"exec kube-apiserver --etcd-servers={URL}"

@@ -151,3 +151,16 @@ def test_binding_is_active_unless_its_api_servers_are_known_to_be_stopped(found:
         return [found] if namespace in (None, "ns") else []
 
     assert bool(active_bindings(read(list_objects))) == is_active
+
+
+def test_addresses_of_an_override_are_in_use_until_the_last_instance_has_left() -> None:
+    published = {"name": "a", "servers": ["https://192.0.2.1:30000"]}
+    running = [{"name": "p", "etcdServersOverrides": "/events#https://192.0.2.1:30001;https://192.0.2.1:30002"}]
+    main = ["--etcd-servers=https://192.0.2.1:31000"]
+
+    async def list_objects(resource: Resource, namespace: str | None) -> list[Manifest]:
+        return [binding(reference={"name": "main"}, arguments=main, overrides=[published], instances=running)]
+
+    assert etcd_server_urls(read(list_objects, "ns")) == frozenset(
+        f"https://192.0.2.1:3000{digit}" for digit in range(3)
+    )

@@ -14,7 +14,10 @@ from support.builders import etcd_cluster, make_applied, make_state
 from support.proxies import proxied
 
 PROMETHEUS = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
-LABELED_CLIENTS = {"podSelector": {"matchLabels": {"externaletcd.io/client-of": "a"}}}
+LABELED_CLIENTS = [
+    {"podSelector": {"matchLabels": {"externaletcd.io/client-of": "a"}}},
+    {"podSelector": {"matchLabels": {"client-of.externaletcd.io/a": "true"}}},
+]
 NETWORK = {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}
 OPERATOR = {
     "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "operators"}},
@@ -77,12 +80,12 @@ def test_no_policy_selects_the_users_client_pods() -> None:
 def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
     applied = desired_with(access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
     members = allowed(applied, "a-members")
-    assert members[CLIENT_PORT] == members[HTTP_PORT] == ["etcd-proxy", OPERATOR, NETWORK, LABELED_CLIENTS]
+    assert members[CLIENT_PORT] == members[HTTP_PORT] == ["etcd-proxy", OPERATOR, NETWORK, *LABELED_CLIENTS]
     assert members[METRICS_PORT] == ["etcd-proxy", OPERATOR, PROMETHEUS]
     assert members[PEER_PORT] == ["etcd", OPERATOR]
     assert allowed(applied, "a-proxy") == {
-        CLIENT_PORT: [NETWORK, LABELED_CLIENTS, OPERATOR],
-        HTTP_PORT: [NETWORK, LABELED_CLIENTS],
+        CLIENT_PORT: [NETWORK, *LABELED_CLIENTS, OPERATOR],
+        HTTP_PORT: [NETWORK, *LABELED_CLIENTS],
         STATS_PORT: [OPERATOR, PROMETHEUS],
     }
 
@@ -101,8 +104,8 @@ def test_disabled_policies_are_not_built() -> None:
 def test_binding_namespaces_are_admitted_automatically() -> None:
     bound = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "tenant"}}}
     named = desired_with(access={"from": [NETWORK], "bindingNamespaces": ["tenant"]})
-    assert allowed(named, "a-members")[CLIENT_PORT] == ["etcd-proxy", OPERATOR, NETWORK, LABELED_CLIENTS, bound]
-    assert allowed(named, "a-proxy")[CLIENT_PORT] == [NETWORK, LABELED_CLIENTS, bound, OPERATOR]
+    assert allowed(named, "a-members")[CLIENT_PORT] == ["etcd-proxy", OPERATOR, NETWORK, *LABELED_CLIENTS, bound]
+    assert allowed(named, "a-proxy")[CLIENT_PORT] == [NETWORK, *LABELED_CLIENTS, bound, OPERATOR]
     assert allowed(desired_with(access={"bindingNamespaces": ["tenant"]}), "a-proxy")[CLIENT_PORT] == [
         EVERYBODY,
         OPERATOR,
@@ -110,6 +113,6 @@ def test_binding_namespaces_are_admitted_automatically() -> None:
 
 
 def test_backup_pods_are_admitted_by_label() -> None:
-    assert LABELED_CLIENTS in allowed(desired_with(access={"from": [NETWORK]}), "a-members")[CLIENT_PORT]
+    assert LABELED_CLIENTS[0] in allowed(desired_with(access={"from": [NETWORK]}), "a-members")[CLIENT_PORT]
     pod = build_save_job(backup_observation().backup, etcd_cluster(), image="operator:1")["spec"]["template"]
-    assert LABELED_CLIENTS["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+    assert LABELED_CLIENTS[0]["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
