@@ -106,6 +106,7 @@ nav:
           - how-to/bind-hosted.md
           - how-to/external-etcd.md
           - how-to/bind-kubeadm.md
+          - how-to/separate-events.md
           - how-to/recover-kubeadm.md
       - Migrate to the operator:
           - how-to/migrate-stacked.md
