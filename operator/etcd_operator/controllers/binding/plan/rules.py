@@ -182,7 +182,7 @@ def _check_shared_layout(observed: Observation, desired: EtcdClientConfig | None
                 return Problem(
                     reason=Reason.PREFIX_CONFLICT,
                     message=f"ApiServerBinding {other.name} shares the prefix {binding.prefix}, but stores resources in"
-                    " other EtcdClusters. Give both bindings the same spec.clusterRef and spec.overrides.",
+                    " other EtcdClusters. Set the same spec.clusterRef and spec.overrides in both bindings.",
                 )
     return None
 
