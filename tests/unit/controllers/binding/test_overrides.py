@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
+from etcd_operator.controllers.binding.state.client_config import ORIGINAL
 from etcd_operator.core.apiserver.arguments import flags
 from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
 from etcd_operator.core.kube.names import ACCEPT_DATA, CLIENT_OF, OVERRIDE_CLIENT_PREFIX, Manifest
@@ -172,3 +173,15 @@ def test_revert_removes_the_overrides_from_nodes_and_kubeadm_config(scenario: Sc
     scenario.run_operator(CrashPoint(), Scenario.is_reverted)
     assert not any(node_overrides(scenario))
     assert OVERRIDES_FLAG not in kubeadm_config(scenario)
+
+
+def test_revert_does_not_give_the_nodes_an_override_that_was_removed(scenario: Scenario) -> None:
+    for node in NODES:
+        annotations = scenario.tenant.server(node)["metadata"]["annotations"]
+        original = json.loads(annotations[ORIGINAL]) | {OVERRIDES_FLAG: f"/pods#{EXTERNAL_URL}"}
+        annotations[ORIGINAL] = json.dumps(original)
+    delete_binding(scenario)
+    scenario.run_operator(
+        CrashPoint(), lambda _: not scenario.host.named("ApiServerBinding", "b")["metadata"].get("finalizers")
+    )
+    assert not any(node_overrides(scenario))
