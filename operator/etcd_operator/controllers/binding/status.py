@@ -21,7 +21,7 @@ from etcd_operator.controllers.binding.plan.field_managers import describe_disag
 from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
-from etcd_operator.controllers.binding.plan.rules import holds_reservation, is_using_prefix
+from etcd_operator.controllers.binding.plan.rules import find_split_prefix, holds_reservation, is_using_prefix
 from etcd_operator.controllers.binding.plan.served_data import has_other_data
 from etcd_operator.controllers.binding.plan.steps import BindingPlan
 from etcd_operator.controllers.binding.state.client_config import (
@@ -119,6 +119,14 @@ def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> boo
     return observed.workload is None or workload_patch(observed, desired) is None
 
 
+def _with_split_prefix(observed: Observation, report: _Report) -> _Report:
+    """Keep a binding from being ready while another API server on its prefix stores a resource elsewhere."""
+    if report.phase not in ("Bound", "Manual"):
+        return report
+    split = find_split_prefix(observed)
+    return replace(report, phase="Degraded", reason=split.reason, message=split.message) if split else report
+
+
 def _with_incident(observed: Observation, report: _Report, incident: StrayWrites | None) -> _Report:
     """Add stray writes that the user has not acknowledged. Another problem that needs attention keeps its reason."""
     if incident is None or stray_writes.is_acknowledged(observed, incident):
@@ -156,7 +164,7 @@ def build_status(
     report = _evaluate(observed, desired, problem, pods, pending=pending, note=note)
     converged = report.phase == "Bound" and not note and not pending
     incident = stray_writes.plan_record(observed, is_blocked=problem is not None).incident
-    report = _with_incident(observed, report, incident)
+    report = _with_incident(observed, _with_split_prefix(observed, report), incident)
     status = _status(observed, desired, problem, pods, report, _condition_states(report))
     is_retired = previous.stacked_etcd is not None or (converged and is_retirement_due(observed))
     return status.model_copy(

@@ -64,6 +64,12 @@ def override_statuses(binding: Manifest) -> dict[str, Manifest]:
     return {entry["name"]: entry for entry in (binding.get("status") or {}).get("overrides") or ()}
 
 
+def reported_overrides(binding: Manifest) -> dict[str, str]:
+    """Return the name of the EtcdCluster for each resource in `status.overrides` of a raw ApiServerBinding."""
+    entries = override_statuses(binding).items()
+    return {resource: cluster for cluster, entry in entries for resource in entry.get("resources") or ()}
+
+
 def clusters_of_binding(binding: Manifest) -> list[tuple[str, str]]:
     """Return the namespace and name of each EtcdCluster that a raw ApiServerBinding requests or still uses.
 

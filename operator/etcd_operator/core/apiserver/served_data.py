@@ -26,7 +26,7 @@ from typing import Self
 from etcd_operator.api.binding import MAX_OVERRIDES
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX, PROGRAM
-from etcd_operator.core.apiserver.overrides import override_statuses
+from etcd_operator.core.apiserver.overrides import reported_overrides
 from etcd_operator.core.kube.names import (
     ACCEPT_DATA,
     CLIENT_CLUSTER,
@@ -133,9 +133,7 @@ class ServedData:
         cluster_id = (binding.get("status") or {}).get("etcdClusterID")
         if not cluster_id:
             return None
-        entries = override_statuses(binding).items()
-        overrides = {resource: cluster for cluster, entry in entries for resource in entry.get("resources") or ()}
-        return cls(api_server=ApiServer.of(binding), cluster_id=cluster_id, overrides=overrides)
+        return cls(api_server=ApiServer.of(binding), cluster_id=cluster_id, overrides=reported_overrides(binding))
 
     def to_config_map(self) -> Manifest:
         api_server = self.api_server

@@ -175,16 +175,37 @@ def _check_shared_layout(observed: Observation, desired: EtcdClientConfig | None
     binding, is_running = observed.binding_summary, is_using_prefix(observed)
     if is_running and not overrides.changed_resources(observed):
         return None
-    for cluster in observed.requested_clusters:
-        for other in _overlapping_bindings(cluster):
-            has_precedence = other.has_reservation or (other.age < binding.age and not is_running)
-            if has_precedence and binding.may_share_with(other) and other.layout != binding.layout:
-                return Problem(
-                    reason=Reason.PREFIX_CONFLICT,
-                    message=f"ApiServerBinding {other.name} shares the prefix {binding.prefix}, but stores resources in"
-                    " other EtcdClusters. Set the same spec.clusterRef and spec.overrides in both bindings.",
-                )
+    for other in _sharing_bindings(observed):
+        has_precedence = other.has_reservation or (other.age < binding.age and not is_running)
+        if has_precedence and other.layout != binding.layout:
+            return _layout_conflict(other)
+    # Of the running bindings, one has to move first.
+    return None if is_running else find_split_prefix(observed)
+
+
+def find_split_prefix(observed: Observation) -> Problem | None:
+    """Report a binding on the shared prefix whose API server does not store the resources where this spec says.
+
+    For a running binding, this is no precondition. It must still finish its move and follow its EtcdClusters.
+    """
+    for other in _sharing_bindings(observed):
+        if other.has_reservation and other.actual_layout != observed.binding_summary.layout:
+            return _layout_conflict(other)
     return None
+
+
+def _sharing_bindings(observed: Observation) -> list[BindingSummary]:
+    others = (other for cluster in observed.requested_clusters for other in _overlapping_bindings(cluster))
+    return [other for other in others if observed.binding_summary.may_share_with(other)]
+
+
+def _layout_conflict(other: BindingSummary) -> Problem:
+    return Problem(
+        reason=Reason.PREFIX_CONFLICT,
+        message=f"ApiServerBinding {other.name} shares the prefix {other.prefix}, but stores resources in other"
+        " EtcdClusters. Set the same spec.clusterRef and spec.overrides in both bindings, and accept the move in"
+        " each one that reports MoveNotAccepted.",
+    )
 
 
 def _check_sharing_accepted(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:

@@ -7,7 +7,12 @@ from datetime import datetime
 from etcd_operator.api.binding import ApiServerBinding, WorkloadTarget
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver import arguments
-from etcd_operator.core.apiserver.overrides import as_binding_of, clusters_of_binding, requested_overrides
+from etcd_operator.core.apiserver.overrides import (
+    as_binding_of,
+    clusters_of_binding,
+    reported_overrides,
+    requested_overrides,
+)
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
 from etcd_operator.core.etcd.model import Comparison
@@ -27,6 +32,7 @@ class BindingSummary:
         is_running: Whether its API server was seen using the EtcdCluster. A manual target is assumed to do so.
         shares_prefix: Its `spec.sharePrefix`.
         layout: The name of its main EtcdCluster, and that of each override by resource.
+        actual_layout: Like `layout`, but from the status. The two differ while a move has not run.
     """
 
     namespace: str
@@ -39,6 +45,7 @@ class BindingSummary:
     is_running: bool
     shares_prefix: bool
     layout: tuple[str, Mapping[str, str]]
+    actual_layout: tuple[str, Mapping[str, str]]
 
     @classmethod
     def from_manifest(cls, raw: Manifest, cluster: tuple[str, str] | None = None) -> "BindingSummary":
@@ -47,6 +54,7 @@ class BindingSummary:
         If the binding uses `cluster` through an override, the result describes that use.
         """
         layout = cluster_of_binding(raw)[1], requested_overrides(raw)
+        actual_layout = cluster_of_binding(raw)[1], reported_overrides(raw)
         if cluster is not None and cluster in clusters_of_binding(raw):
             raw = as_binding_of(raw, cluster[1])
         metadata, spec = raw["metadata"], raw.get("spec") or {}
@@ -63,6 +71,7 @@ class BindingSummary:
             is_running="manual" in target or any(entry.get("verified") for entry in status.get("instances") or ()),
             shares_prefix=bool(spec.get("sharePrefix")),
             layout=layout,
+            actual_layout=actual_layout,
         )
 
     def may_share_with(self, other: "BindingSummary") -> bool:
