@@ -94,6 +94,8 @@ class ServedData:
         stale_pods: UIDs of the pods that ran before the user accepted other data. They still cache the old objects.
         overrides: The name of the EtcdCluster for each resource that is not stored in this one.
         moving_resources: The resources whose last move some instances have not followed yet.
+        planned_moves: The name of the destination EtcdCluster for each resource whose move is about to start. The move
+            can still fail, so `overrides` changes only when the API server's arguments show it.
     """
 
     api_server: ApiServer
@@ -102,6 +104,7 @@ class ServedData:
     stale_pods: frozenset[str] = frozenset()
     overrides: Mapping[str, str] = field(default_factory=dict)
     moving_resources: frozenset[str] = frozenset()
+    planned_moves: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def from_config_map(cls, config_map: KubeObject) -> Self:
@@ -125,6 +128,8 @@ class ServedData:
             stale_pods=frozenset(str(data.get("stalePods", "")).split()),
             overrides=dict(_OVERRIDE_ENTRY.findall(str(data.get("overrides", "")))[:MAX_OVERRIDES]),
             moving_resources=frozenset(str(data.get("movingResources", "")).split()),
+            # One change of the spec can remove all overrides and add as many others.
+            planned_moves=dict(_OVERRIDE_ENTRY.findall(str(data.get("plannedMoves", "")))[: 2 * MAX_OVERRIDES]),
         )
 
     @classmethod
@@ -145,8 +150,9 @@ class ServedData:
             "clusterID": self.cluster_id,
             "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
             "stalePods": " ".join(sorted(self.stale_pods)),
-            "overrides": " ".join(f"{resource}={cluster}" for resource, cluster in sorted(self.overrides.items())),
+            "overrides": _format_placement(self.overrides),
             "movingResources": " ".join(sorted(self.moving_resources)),
+            "plannedMoves": _format_placement(self.planned_moves),
         }
         return _config_map(api_server.namespace, api_server.record_name, api_server.cluster, data)
 
@@ -161,6 +167,10 @@ class ServedData:
     def is_ancestor_of(self, lineage: Set[str]) -> bool:
         """Whether data with this lineage (see `core.backup.lineage`) descends from the served data."""
         return self.cluster_id in lineage or not self.former_cluster_ids.isdisjoint(lineage)
+
+
+def _format_placement(clusters: Mapping[str, str]) -> str:
+    return " ".join(f"{resource}={cluster}" for resource, cluster in sorted(clusters.items()))
 
 
 def is_record(config_map: KubeObject) -> bool:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.core.kube.names import ACCEPT_DATA
 from model.scenarios.product.test_overrides import (
     PODS,
     SECOND,
@@ -14,6 +16,8 @@ from model.scenarios.product.test_overrides import (
 from model.scenarios.product.test_promises import BINDING
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import overrides_for
+
+DENIAL = Forbidden(status=403, reason="Forbidden", message="denied by a webhook")
 
 
 def move(world: Simulation, *resources: str, binding: str = "red") -> None:
@@ -83,3 +87,89 @@ def test_consent_on_one_manual_binding_moves_all_on_its_prefix(world: Simulation
     move(world, PODS, binding="red-one")
     assert (reason(world, "red-one"), reason(world, "red-two")) == ("Manual", "Manual")
     assert "/pods#" in world.status(BINDING, "red-two")["arguments"][-1]
+
+
+def placed_resources(world: Simulation) -> list[str]:
+    entries = world.status(BINDING, "red").get("overrides", ())
+    return [resource for entry in entries for resource in entry.get("resources", ())]
+
+
+def accept_move_that_a_webhook_denies(world: Simulation, *resources: str) -> None:
+    """The webhook is gone when this function returns."""
+    world.user.override("red", *resources)
+    world.settle()
+    world.operator.kube.denied["patch Deployment"] = DENIAL
+    world.user.accept_move("red")
+    world.run(10, seconds=10)
+    world.operator.kube.denied.clear()
+    assert any(DENIAL.message in event for event in world.operator.events)
+
+
+@pytest.mark.parametrize("consent", ["kept", "removed"])
+@pytest.mark.parametrize(("before", "after"), [((), (PODS,)), ((PODS,), ())])
+def test_denied_move_does_not_run_later(
+    world: Simulation, before: tuple[str, ...], after: tuple[str, ...], consent: str
+) -> None:
+    start_clusters(world)
+    start_with(world, *before)
+    used = clusters_in_use(world)
+    accept_move_that_a_webhook_denies(world, *after)
+    assert placed_resources(world) == list(before)
+    if consent == "removed":
+        world.user.annotate(BINDING, "red", ACCEPT_DATA, None)
+    world.run(10, seconds=120)
+    assert (reason(world), clusters_in_use(world)) == ("MoveNotAccepted", used)
+    world.user.accept_move("red")
+    world.settle()
+    assert (reason(world), placed_resources(world)) == ("Bound", list(after))
+
+
+def test_denied_move_is_undone_without_consent_and_repeated_only_with_it(world: Simulation) -> None:
+    start_clusters(world)
+    start_with(world)
+    accept_move_that_a_webhook_denies(world, PODS)
+    world.user.override("red")
+    world.settle()
+    assert (reason(world), world.status(BINDING, "red").get("overrides")) == ("Bound", None)
+    world.user.override("red", PODS)
+    world.settle()
+    assert (reason(world), clusters_in_use(world)) == ("MoveNotAccepted", {"": "a"})
+
+
+@pytest.mark.parametrize("change", ["none", "undo", "new binding", "new binding and workload", "revert"])
+def test_move_is_remembered_if_the_operator_stops_right_after_the_patch(world: Simulation, change: str) -> None:
+    start_clusters(world)
+    start_with(world, deletionPolicy="Revert" if change == "revert" else "Retain")
+    world.user.override("red", PODS)
+    world.settle()
+    kube = world.operator.kube
+
+    def deny_records_after_the_patch() -> None:
+        if kube.writes[-1] == "patch Deployment":
+            kube.denied["apply ConfigMap"] = DENIAL
+
+    kube.before_write = deny_records_after_the_patch
+    world.user.accept_move("red")
+    world.run_until(lambda: template_flag(world, "etcd-servers-overrides"))
+    kube.denied.clear()
+    world.faults.stop_operator()
+    assert placed_resources(world) == []
+    world.run(10)
+    if change == "undo":
+        world.user.override("red")
+    elif change != "none":
+        world.user.delete(BINDING, "red")
+    if change == "new binding and workload":
+        world.user.delete("Deployment", "red")
+        world.run(5)
+    if change.startswith("new binding"):
+        world.user.bind("red", "a")
+    world.faults.end_all()
+    world.settle()
+    if change == "new binding and workload":
+        world.user.sync_api_server("red")
+        world.settle()
+    else:
+        assert clusters_in_use(world) == {"": "a", "/pods": "e"}
+    if change != "revert":
+        assert reason(world) == ("Bound" if change == "none" else "MoveNotAccepted")

@@ -185,3 +185,22 @@ def test_revert_does_not_give_the_nodes_an_override_that_was_removed(scenario: S
         CrashPoint(), lambda _: not scenario.host.named("ApiServerBinding", "b")["metadata"].get("finalizers")
     )
     assert not any(node_overrides(scenario))
+
+
+def test_kubeadm_move_that_is_undone_while_the_agent_runs_needs_consent(scenario: Scenario) -> None:
+    set_overrides(scenario.host, "pods")
+    scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "MoveNotAccepted")
+    accept_move(scenario.host)
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr(scenario.tenant, "tick", lambda: None)
+        scenario.run_operator(CrashPoint(), lambda _: bool(scenario.secrets()))
+        assert not status(scenario.host)["overrides"][0].get("resources")
+        for agent in scenario.tenant.agents().values():
+            agent.setdefault("status", {"phase": "Running"})
+        set_overrides(scenario.host)
+        scenario.run_operator(
+            CrashPoint(),
+            lambda _: "is running" in status(scenario.host)["message"] and "moveID" not in status(scenario.host),
+        )
+    scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "MoveNotAccepted")
+    assert status(scenario.host)["overrides"][0]["resources"] == ["pods"]

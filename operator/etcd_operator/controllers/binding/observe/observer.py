@@ -280,7 +280,8 @@ def _find_overrides(base: Observation, served: ServedData | None) -> list[Observ
         return []
     requested, recorded = requested_overrides(base.raw), served.overrides if served else {}
     established = {name for resource, name in recorded.items() if served and resource not in served.moving_resources}
-    names = {*(name for _, name in clusters_of_binding(base.raw)), *recorded.values()} - {base.cluster_name}
+    planned = served.planned_moves.values() if served else ()
+    names = {*(name for _, name in clusters_of_binding(base.raw)), *recorded.values(), *planned} - {base.cluster_name}
     overrides = []
     for name in sorted(names):
         raw = as_binding_of(base.raw, name)

@@ -201,6 +201,13 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
     return next((DeleteAgent(node=node.name, pod=pod) for node, pod in own_agents), None)
 
 
+def may_have_unseen_change(observed: Observation) -> bool:
+    """Return whether an agent may change, or may have changed, a manifest without the mirror pod showing it."""
+    agents = (node.agent for node in observed.nodes if node.agent)
+    is_agent_active = any(not has_finished(agent) or _has_just_finished(observed, agent) for agent in agents)
+    return is_agent_active or not observed.nodes or any(node.api_server is None for node in observed.nodes)
+
+
 def _has_just_finished(observed: Observation, pod: Pod) -> bool:
     """Return whether the agent finished so recently that the mirror pod may not show its change yet."""
     return has_finished(pod) and time_since_finish(observed, pod) < _MIRROR_POD_LAG

@@ -136,12 +136,38 @@ def unfinished_moves(observed: Observation) -> frozenset[str]:
     return served.moving_resources & frozenset().union(*misplaced)
 
 
+def has_move_started(observed: Observation, resource: str, destination: str) -> bool:
+    """Whether an API server may already store the resource in the EtcdCluster with this name.
+
+    If the workload or the published arguments are gone, they may have had the change. Nodes can be read again later.
+    """
+    if observed.binding.spec.target.manual is not None:
+        published = published_flags(observed.binding.status.arguments)
+        if not published:
+            return True
+        actual = [parse_overrides(published.get(OVERRIDES_FLAG))]
+    else:
+        pods = [node.api_server for node in observed.nodes if node.api_server]
+        if observed.target is not None:
+            if observed.workload is None:
+                return True
+            # The pods from before an unfinished move would look as if they had moved back.
+            is_moving = observed.served_data is not None and resource in observed.served_data.moving_resources
+            pods = [observed.workload.template, *(() if is_moving else observed.pods)]
+        actual = [container_overrides(spec) for pod in pods if (spec := readable_container(observed, pod))]
+    placement = {} if destination == observed.cluster_name else {resource: destination}
+    return any(resource not in misplaced_resources(observed, servers, placement) for servers in actual)
+
+
 def is_released(observed: Observation, override: Observation) -> bool:
     """Whether the spec no longer names this EtcdCluster, and no instance can still use it."""
     served = observed.served_data
     if override.resources:
         return False
-    return served is None or not (override.cluster_name in served.overrides.values() or served.moving_resources)
+    if served is None:
+        return True
+    is_recorded = override.cluster_name in (*served.overrides.values(), *served.planned_moves.values())
+    return not is_recorded and not served.moving_resources
 
 
 def is_new_api_server(observed: Observation) -> bool:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from etcd_operator.controllers.binding.plan import overrides
-from etcd_operator.controllers.binding.plan.kubeadm import uses_cluster
+from etcd_operator.controllers.binding.plan.kubeadm import may_have_unseen_change, uses_cluster
 from etcd_operator.controllers.binding.plan.messages import cluster_name
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, uses_other_etcd
 from etcd_operator.controllers.binding.state.observation import Observation
@@ -84,19 +84,51 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         return None
     if observed.served_data is None and not is_switching and not _is_configured_for_cluster(observed):
         return None
-    placement, moving = overrides.current_placement(observed), overrides.unfinished_moves(observed)
-    if is_switching:
-        placement = observed.requested_placement
-        moving |= overrides.changed_resources(observed)
     current = ServedData(
         api_server=ApiServer.of(observed.raw),
         cluster_id=cluster.status.bootstrap.cluster_id,
         former_cluster_ids=former_cluster_ids(cluster.status.restore_history or ()),
         stale_pods=_find_stale_pods(observed),
-        overrides=placement,
-        moving_resources=moving,
+        overrides=overrides.current_placement(observed),
+        moving_resources=overrides.unfinished_moves(observed),
     )
+    current = _with_moves(observed, current, is_switching=is_switching)
     return None if current == observed.data_record else current
+
+
+def _with_moves(observed: Observation, record: ServedData, *, is_switching: bool) -> ServedData:
+    """Plan the requested moves before a switch, and change the place of each resource whose move has started.
+
+    Until a move starts, it needs valid consent, and the user can undo it. A resource without objects needs neither.
+    """
+    planned = dict(observed.served_data.planned_moves) if observed.served_data else {}
+    if is_switching:
+        planned |= {name: observed.cluster_for(name).cluster_name for name in overrides.changed_resources(observed)}
+    started = {
+        resource: cluster
+        for resource, cluster in planned.items()
+        if resource in observed.empty_resources or overrides.has_move_started(observed, resource, cluster)
+    }
+    placement = {**record.overrides, **started}
+    return replace(
+        record,
+        overrides={resource: cluster for resource, cluster in placement.items() if cluster != observed.cluster_name},
+        moving_resources=record.moving_resources.union(started),
+        planned_moves={
+            resource: cluster
+            for resource, cluster in planned.items()
+            if resource not in started and _may_move_start(observed, resource, cluster)
+        },
+    )
+
+
+def _may_move_start(observed: Observation, resource: str, destination: str) -> bool:
+    target = observed.binding.spec.target
+    if target.kubeadm is not None and may_have_unseen_change(observed):
+        return True
+    # The manual bindings on a shared prefix have one record, and the consent can be on another one of them.
+    is_accepted = target.manual is not None or overrides.check_move_accepted(observed) is None
+    return is_accepted and observed.cluster_for(resource).cluster_name == destination
 
 
 def _write_record(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:

@@ -59,7 +59,8 @@ def _other_override_location(observed: Observation, pod: Pod, container: Manifes
     actual = container_overrides(container)
     without_addresses = {override.cluster_name for override in observed.overrides if not override.has_cluster_addresses}
     undecided = {resource for resource in actual if served.overrides.get(resource) in without_addresses}
-    misplaced = misplaced_resources(observed, actual, served.overrides) - undecided - served.moving_resources - {EVENTS}
+    moving = {*served.moving_resources, *served.planned_moves}
+    misplaced = misplaced_resources(observed, actual, served.overrides) - undecided - moving - {EVENTS}
     if not misplaced:
         return None
     resource = min(misplaced)
