@@ -3,17 +3,19 @@
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
 from model.scenarios.product.test_overrides import (
+    EVENTS,
     PODS,
     SECOND,
     bind_manually,
     clusters_in_use,
     reason,
+    replace_flag,
     start_clusters,
     start_with,
 )
-from model.scenarios.product.test_promises import BINDING
+from model.scenarios.product.test_promises import BINDING, CLUSTER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import overrides_for
 
@@ -173,3 +175,33 @@ def test_move_is_remembered_if_the_operator_stops_right_after_the_patch(world: S
         assert clusters_in_use(world) == {"": "a", "/pods": "e"}
     if change != "revert":
         assert reason(world) == ("Bound" if change == "none" else "MoveNotAccepted")
+
+
+@pytest.mark.parametrize(
+    ("strategy", "expected_servers"),
+    [({}, 5), ({"type": "Recreate"}, 3), ({"rollingUpdate": {"maxUnavailable": 1}}, 3)],
+)
+def test_main_cluster_is_followed_during_an_outage_of_events_unless_that_stops_the_last_pod(
+    world: Simulation, strategy: Manifest, expected_servers: int
+) -> None:
+    start_clusters(world, members=3)
+    start_with(world, EVENTS, endpoints="Members")
+    world.store.patch("Deployment", "red", {"spec": {"strategy": strategy}})
+    world.faults.outage("e")
+    world.run(5)
+    world.user.edit(CLUSTER, "a", members=5)
+    world.run(60, seconds=5)
+    assert len(template_flag(world, "etcd-servers").split(",")) == expected_servers
+    assert not world.is_ready(BINDING, "red")
+
+
+def test_drift_is_corrected_during_an_outage_of_events(world: Simulation) -> None:
+    start_clusters(world)
+    start_with(world, EVENTS)
+    flag = template_flag(world, "etcd-servers-overrides")
+    world.faults.outage("e")
+    world.run(5)
+    replace_flag(world, None)
+    world.run(20, seconds=10)
+    assert template_flag(world, "etcd-servers-overrides") == flag
+    assert not world.is_ready(BINDING, "red")

@@ -13,7 +13,7 @@ from etcd_operator.controllers.binding.plan.messages import cluster_name, cluste
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import BindingSummary, Observation
-from etcd_operator.controllers.binding.state.storage_location import is_own_etcd
+from etcd_operator.controllers.binding.state.storage_location import is_own_etcd, other_location
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.etcd_checks import check_data, unreachable_problem
@@ -22,6 +22,7 @@ from etcd_operator.core.apiserver.overrides import container_overrides
 from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, overlaps
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
+from etcd_operator.core.kube.views import Workload
 from etcd_operator.core.problem import Problem
 
 #: How long a new binding waits for the objects that it references before it becomes Degraded.
@@ -507,8 +508,33 @@ def _check_all_endpoints(observed: Observation, probe_errors: Mapping[str, str])
     problems = []
     for override in observed.requested_overrides:
         errors = {url: main_errors.pop(url) for url in client_config.desired_servers(override) if url in main_errors}
-        problems.append(_check_endpoints(override, errors))
+        if not _may_ignore_outage(observed, override):
+            problems.append(_check_endpoints(override, errors))
     return _check_endpoints(observed, main_errors) or next(filter(None, problems), None)
+
+
+def _may_ignore_outage(observed: Observation, override: Observation) -> bool:
+    """Whether the API server can be changed while this EtcdCluster is down, because the change does not concern it.
+
+    kube-apiserver does not start without all its etcd clusters, so the rollout must leave a working pod running.
+    """
+    has_same_servers = client_config.published_servers(override) == client_config.desired_servers(override)
+    if not override.is_established or not has_same_servers or overrides.changed_resources(observed):
+        return False
+    workload = observed.workload
+    if workload is None or other_location(observed, workload.template) is not None:
+        return True
+    return not _may_rollout_stop_all_pods(workload)
+
+
+def _may_rollout_stop_all_pods(workload: Workload) -> bool:
+    """Whether the workload's controller may delete the last old pod before a new one is ready."""
+    strategy = workload.spec.get("strategy") or workload.spec.get("updateStrategy") or {}
+    default = 1 if workload.raw.get("kind") == "StatefulSet" else 0
+    unavailable = (strategy.get("rollingUpdate") or {}).get("maxUnavailable", default)
+    if strategy.get("type") == "Recreate" or unavailable == "100%":
+        return workload.replicas > 0
+    return isinstance(unavailable, int) and 0 < workload.replicas <= unavailable
 
 
 def _check_endpoints(observed: Observation, probe_errors: Mapping[str, str]) -> Problem | None:
