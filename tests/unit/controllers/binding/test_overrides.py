@@ -204,3 +204,21 @@ def test_kubeadm_move_that_is_undone_while_the_agent_runs_needs_consent(scenario
         )
     scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "MoveNotAccepted")
     assert status(scenario.host)["overrides"][0]["resources"] == ["pods"]
+
+
+@pytest.mark.parametrize("resource", ["events", "pods"])
+def test_first_kubeadm_switch_is_not_recorded_while_the_agent_can_refuse_it(
+    monkeypatch: pytest.MonkeyPatch, resource: str
+) -> None:
+    scenario = Scenario(monkeypatch=monkeypatch)
+    add_second_cluster(scenario.host)
+    scenario.bind(overrides=overrides(resource))
+    if resource != "events":
+        scenario.run_operator(CrashPoint(), lambda _: "moveID" in status(scenario.host))
+        accept_move(scenario.host)
+    scenario.run_operator(CrashPoint(), lambda _: bool(scenario.tenant.agents()))
+    assert not [key for key in scenario.host.objects if key[0] == "ConfigMap"]
+    assert "etcdClusterID" not in json.dumps(status(scenario.host))
+    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/{resource}#{EXTERNAL_URL}"))
+    expected = {"name": "e", "resources": [resource], "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}
+    assert status(scenario.host)["overrides"] == [expected]

@@ -141,8 +141,8 @@ def _plan_nodes(observed: Observation, desired: EtcdClientConfig) -> BindingPlan
     """Configure one node at a time, and kubeadm-config last. As for workloads, the status reserves the prefix first."""
     if missing_consent := stray_writes.check_consent(observed):
         return BindingPlan(problem=missing_consent)
-    # Without overrides, the record waits for the first node, because its agent can still refuse the data.
-    if observed.overrides and (steps := _record_switch(observed)):
+    # The first record waits for the first node, because its agent can still refuse the data.
+    if observed.served_data is not None and observed.overrides and (steps := _record_switch(observed)):
         return _proceed(*steps)
     step = kubeadm.plan_node_step(observed, desired)
     if isinstance(step, Problem):
