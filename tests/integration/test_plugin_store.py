@@ -13,6 +13,7 @@ from devtools.plugin import Plugin
 from devtools.project import ROOT
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
+from etcd_operator.core.kube.names import MANAGER
 from integration.kubectl import Kubectl
 from integration.test_plugin import assert_one_line_error, kubectl, plugin, set_status
 from localcluster.build.artifacts import ensure_kubectl
@@ -77,6 +78,26 @@ def test_restore_names_the_backup_that_the_user_confirmed(plugin: Plugin, store:
     assert "All data is replaced with backup friday" in result.stderr
     location = json.loads(result.stdout)["spec"]["from"]["location"]
     assert (location["name"], location["store"]["s3"]["proxyURL"]) == ("friday", "http://proxy:3128")
+
+
+def test_image_comes_only_from_a_pod_that_is_authorized_as_the_operator(
+    plugin: Plugin, kubectl: Kubectl, store: Path
+) -> None:
+    kubectl.ok("delete", "etcdcluster/a")
+    kubectl.ok("label", "namespace", plugin.namespace, "pod-security.kubernetes.io/enforce-")
+    labels = {"app.kubernetes.io/name": MANAGER}
+    for name in ("operator", "tenant"):
+        kubectl.ok("create", "serviceaccount", name)
+        spec = {"serviceAccountName": name, "containers": [{"name": "operator", "image": f"{name}:2"}]}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels}, "spec": spec}
+        kubectl.ok("create", "-f", "-", stdin=pod)
+    kubectl.ok("label", "pod", "operator", "app.kubernetes.io/name=other", "--overwrite")
+    assert_one_line_error(plugin.try_run("backups", "--store", store), "Pass it with --image")
+
+    kubectl.ok("label", "pod", "operator", f"app.kubernetes.io/name={MANAGER}", "--overwrite")
+    kubectl.ok("create", "rolebinding", "operator", "--role=any", f"--serviceaccount={plugin.namespace}:operator")
+    kubectl.ok("label", "rolebinding", "operator", f"app.kubernetes.io/name={MANAGER}")
+    assert "(operator:2)" in plugin.try_run("backups", "--store", store).stderr
 
 
 def test_mistakes_are_reported(plugin: Plugin, store: Path, monkeypatch: pytest.MonkeyPatch) -> None:

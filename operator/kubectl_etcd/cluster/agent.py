@@ -20,15 +20,32 @@ def find_agent(kubectl: Kubectl) -> AgentStatus:
     for cluster in objects.list_all(kubectl, EtcdCluster):
         if cluster.status.agent:
             return cluster.status.agent
-    agents = set()
-    with suppress(KubectlError):
-        pods = kubectl.items("pods", objects.OPERATOR_SELECTOR, all_namespaces=True)
-        containers = (container for pod in pods for container in pod["spec"]["containers"])
-        agents = {_agent_of(container) for container in containers if container["name"] == "operator"}
-    # The pod gets the store's credentials, and any tenant can give a pod the operator's labels.
+    containers = (container for pod in _operator_pods(kubectl) for container in pod["spec"]["containers"])
+    agents = {_agent_of(container) for container in containers if container["name"] == "operator"}
     if len(agents) != 1:
         raise CommandError("The image of the operator is unknown. Pass it with --image.")
     return agents.pop()
+
+
+def _operator_pods(kubectl: Kubectl) -> list[Manifest]:
+    """Return the readable pods whose ServiceAccount has the operator's role in this namespace.
+
+    A temporary pod gets the store's credentials. Labels alone prove nothing, because any tenant can set them on a pod.
+    """
+    subjects: list[Manifest] = []
+    for resource in ("clusterrolebindings", "rolebindings"):
+        with suppress(KubectlError):
+            for binding in kubectl.items(resource, objects.OPERATOR_SELECTOR):
+                subjects += binding.get("subjects", [])
+    accounts = {
+        (subject.get("namespace"), subject["name"]) for subject in subjects if subject["kind"] == "ServiceAccount"
+    }
+    with suppress(KubectlError):
+        pods = kubectl.items("pods", objects.OPERATOR_SELECTOR, all_namespaces=True)
+        return [
+            pod for pod in pods if (pod["metadata"]["namespace"], pod["spec"].get("serviceAccountName")) in accounts
+        ]
+    return []
 
 
 def _agent_of(container: Manifest) -> AgentStatus:
