@@ -52,6 +52,8 @@ def summarize_cluster(
         phase, cause = _summarize_outage(available, progressing, degraded)
     if phase == "QuorumLost" and state.applied.is_recovering and _is_blocked(progressing):
         cause = replace(cause, message=sentences("The quorum recovery is blocked.", progressing.message))
+    elif phase == "QuorumLost" and state.observed.cluster.spec.recovery.force_from and _is_blocked(progressing):
+        cause = replace(cause, message=sentences(cause.message, "The quorum recovery is blocked.", progressing.message))
     elif phase == "QuorumLost" and state.applied.is_rolling_out and len(state.applied.members) == 1:
         note = "A cluster with one member is unavailable during a restart. If it does not return, revert the change."
         cause = replace(cause, message=sentences(cause.message, note))

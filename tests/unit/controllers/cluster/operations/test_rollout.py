@@ -209,6 +209,14 @@ def test_earlier_restart_does_not_explain_a_later_failure() -> None:
     assert describe_rolling_restart(state) is None
 
 
+def test_revert_is_advised_if_an_updated_member_runs_but_does_not_serve() -> None:
+    observed = sync_objects(simulate_restart(with_changed_option(), "a-1"))
+    observed = replace(with_answer(observed, "a-1", no_response()), at=NOW + timedelta(minutes=10))
+    assert "If that change is the cause, revert it." in condition_of(observed).message
+    other = with_answer(observed, "a-2", no_response())
+    assert condition_of(other).message.count("revert") == 1, "a-2 was not updated"
+
+
 def condition_of(observed: Observation) -> Condition:
     return degraded_condition(make_state(observed), Outcome(plan=plan_for(observed)))
 

@@ -169,6 +169,8 @@ def _last_resort_advice(state: ClusterState) -> str | None:
     """
     voters = state.membership.voters
     if best := max(survivors(state), key=_raft_index, default=None):
+        if best.name == state.observed.cluster.spec.recovery.force_from:
+            return describe_expected_loss(state, best.name)
         return (
             f"If the failed members are permanently lost, set {FORCE_FROM_FIELD}: {best.name} to recover from that "
             f"member's data. {describe_expected_loss(state, best.name)}"

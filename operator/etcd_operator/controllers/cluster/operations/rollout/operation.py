@@ -1,11 +1,16 @@
 """Declares the rolling restart."""
 
+from collections.abc import Iterator
 from datetime import datetime
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.controllers.cluster.operations.common.operation import Operation, Progress
+from etcd_operator.controllers.cluster.operations.common.operation import Operation, Progress, Report, ReportKind
 from etcd_operator.controllers.cluster.operations.gates import OperationName
-from etcd_operator.controllers.cluster.operations.rollout.restart import describe_rolling_restart, is_restarting_members
+from etcd_operator.controllers.cluster.operations.rollout.restart import (
+    describe_rolling_restart,
+    is_restarting_members,
+    is_unready_after_update,
+)
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
@@ -16,9 +21,21 @@ def _started_at(state: ClusterState) -> datetime | None:
     return state.observed.cluster.status.restart_started_at or state.observed.at
 
 
+def _reports(state: ClusterState) -> Iterator[Report]:
+    """Point to the change if an updated member fails without an error that names the cause."""
+    if not state.pending or not state.applied.is_rolling_out:
+        return
+    for member in state.membership.unhealthy:
+        if member.problem is None and is_unready_after_update(state, member):
+            fields = ", ".join(state.pending)
+            advice = f"The member has not recovered since {fields} changed. If that change is the cause, revert it."
+            yield Report(ReportKind.MEMBER_ADVICE, member.unhealthy_reason, advice, member=member.name)
+
+
 RESTART = Operation(
     name=OperationName.RESTART,
     is_active=is_restarting_members,
     progress=Progress(Reason.RESTARTING_MEMBERS, describe_rolling_restart),
+    reports=_reports,
     status_fields=lambda state: {"restart_started_at": _started_at(state)},
 )

@@ -543,3 +543,12 @@ def test_summary_of_a_blocked_recovery_gives_the_cause() -> None:
         make_state(recovery_in_state("ForcingNewCluster")), Outcome(plan=Plan(), rejection=rejection)
     )
     assert ready.message == f"The quorum recovery is blocked. {rejection.message}"
+
+
+def test_summary_says_why_a_requested_recovery_has_not_started() -> None:
+    state = make_state(with_lost_quorum("a-0", "a-1", forceFrom="a-2"))
+    rejection = Problem(reason="Forbidden", message="Cannot apply Pod a-2-recovery: exceeded quota.")
+    ready = ready_condition(state, Outcome(plan=Plan(), rejection=rejection))
+    assert ready.message.startswith("The quorum is lost.")
+    assert ready.message.endswith(f"The quorum recovery is blocked. {rejection.message}")
+    assert "set spec.recovery.forceFrom" not in ready.message
