@@ -19,7 +19,12 @@ from etcd_operator.api.binding import (
 from etcd_operator.controllers.binding.plan import overrides, stray_writes
 from etcd_operator.controllers.binding.plan.field_managers import describe_disagreement
 from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
-from etcd_operator.controllers.binding.plan.messages import cluster_name, target_name, waiting_reason
+from etcd_operator.controllers.binding.plan.messages import (
+    cluster_name,
+    cluster_status_hint,
+    target_name,
+    waiting_reason,
+)
 from etcd_operator.controllers.binding.plan.migration import MigrationPlan, has_opened
 from etcd_operator.controllers.binding.plan.rules import find_split_prefix, holds_reservation, is_using_prefix
 from etcd_operator.controllers.binding.plan.served_data import has_other_data
@@ -32,6 +37,7 @@ from etcd_operator.controllers.binding.state.client_config import (
 )
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.controllers.binding.state.storage_location import other_location
 from etcd_operator.core.apiserver.overrides import LEASES
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
 from etcd_operator.core.kube.conditions import (
@@ -40,6 +46,7 @@ from etcd_operator.core.kube.conditions import (
     Status,
     as_json,
     conditions,
+    find_condition,
     transition_events,
     without_assignment,
 )
@@ -90,6 +97,8 @@ def _evaluate(
             " the arguments to kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
         )
         return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
+    if any(instance.bound and not instance.ready for instance in instances) and (outage := _describe_outage(observed)):
+        return _Report("Degraded", "False", Reason.CLUSTER_NOT_READY, sentences(progress, outage))
     is_settled = (not pending or _stays_bound(observed, desired)) and not _is_moving(observed)
     if is_settled and ready == total and all(instance.bound and instance.verified for instance in instances):
         message = progress if total else f"The API server is scaled to 0. It will use {cluster} when it starts."
@@ -99,13 +108,26 @@ def _evaluate(
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
     if not detail and _is_moving(observed):
-        detail = "Waiting for the pods with the previous overrides to stop. If this lasts, check their nodes."
+        detail = "Waiting for the pods that use the previous etcd to stop. If this lasts, check their nodes."
     return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
+
+
+def _describe_outage(observed: Observation) -> str:
+    """Name an EtcdCluster that has failed, or return "". A planned outage, as in a restore, does not count."""
+    for cluster in observed.requested_clusters:
+        reported = cluster.cluster.status.conditions if cluster.cluster else ()
+        available, degraded = find_condition(reported, "Available"), find_condition(reported, "Degraded")
+        if available and degraded and (available.status, degraded.status) == ("False", "True"):
+            advice = "To run without that cluster and its objects, remove its entries from spec.overrides."
+            cause = f"{cluster_name(cluster)} is unavailable ({available.reason})."
+            return sentences(cause, cluster_status_hint(cluster), advice if cluster.is_override else "")
+    return ""
 
 
 def _is_moving(observed: Observation) -> bool:
     """Whether an instance, even a terminating one, may still write a resource to its previous etcd."""
-    return bool(overrides.unfinished_moves(observed))
+    is_leaving = any(pod.is_terminating and other_location(observed, pod) for pod in observed.pods)
+    return is_leaving or bool(overrides.unfinished_moves(observed))
 
 
 def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> bool:

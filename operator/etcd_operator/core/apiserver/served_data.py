@@ -10,7 +10,8 @@ allows that namespace, or did so earlier. A *tenant marker* shows the latter. It
 outlives the EtcdCluster's.
 
 An API server with overrides has one record for each EtcdCluster. That of the main cluster also says which resources
-are stored in the others.
+are stored in the others. That is a property of the prefix, so a new binding inherits it from the record with the latest
+move, even if that record is another API server's.
 
 A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` is immutable and stays
 in Git, where it would reset the data at every later recreation. A *bootstrap marker* in the operator's namespace
@@ -96,6 +97,7 @@ class ServedData:
         moving_resources: The resources whose last move some instances have not followed yet.
         planned_moves: The name of the destination EtcdCluster for each resource whose move is about to start. The move
             can still fail, so `overrides` changes only when the API server's arguments show it.
+        move_count: The number of moves on this prefix, including those of earlier API servers.
     """
 
     api_server: ApiServer
@@ -105,6 +107,7 @@ class ServedData:
     overrides: Mapping[str, str] = field(default_factory=dict)
     moving_resources: frozenset[str] = frozenset()
     planned_moves: Mapping[str, str] = field(default_factory=dict)
+    move_count: int = 0
 
     @classmethod
     def from_config_map(cls, config_map: KubeObject) -> Self:
@@ -130,6 +133,7 @@ class ServedData:
             moving_resources=frozenset(str(data.get("movingResources", "")).split()),
             # One change of the spec can remove all overrides and add as many others.
             planned_moves=dict(_OVERRIDE_ENTRY.findall(str(data.get("plannedMoves", "")))[: 2 * MAX_OVERRIDES]),
+            move_count=int(value("moveCount")) if value("moveCount").isdecimal() else 0,
         )
 
     @classmethod
@@ -153,6 +157,7 @@ class ServedData:
             "overrides": _format_placement(self.overrides),
             "movingResources": " ".join(sorted(self.moving_resources)),
             "plannedMoves": _format_placement(self.planned_moves),
+            "moveCount": str(self.move_count),
         }
         return _config_map(api_server.namespace, api_server.record_name, api_server.cluster, data)
 

@@ -46,6 +46,13 @@ def clusters_in_use(world: Simulation) -> dict[str, str]:
     return {resource: cluster_of(member.name) for resource, member in instance.members.items()}
 
 
+def move(world: Simulation, binding: str, *resources: str) -> None:
+    world.user.override(binding, *resources)
+    world.settle()
+    world.user.accept_move(binding)
+    world.settle()
+
+
 def forbid_outage(world: Simulation) -> None:
     def check() -> None:
         instances = world.api_servers["red"].instances.values()
@@ -296,6 +303,20 @@ def test_deletion_waits_until_the_last_pod_has_left_the_cluster(world: Simulatio
     assert world.store.get(CLUSTER, "e") is None
 
 
+@pytest.mark.parametrize("cluster", ["a", "e"])
+def test_binding_names_the_cluster_whose_outage_stops_the_api_server(world: Simulation, cluster: str) -> None:
+    start_clusters(world)
+    start_with(world, EVENTS)
+    world.faults.outage(cluster)
+    world.run(10, seconds=30)
+    assert (world.phase(BINDING, "red"), reason(world)) == ("Degraded", "ClusterNotReady")
+    assert f"kubectl etcd status -n ns {cluster}" in message(world)
+    assert ("remove its entries from spec.overrides" in message(world)) == (cluster == "e")
+    world.faults.end_all()
+    world.settle()
+    assert reason(world) == "Bound"
+
+
 def test_override_cluster_is_followed_through_a_restore(world: Simulation) -> None:
     start_clusters(world)
     start_with(world, PODS)
@@ -538,3 +559,54 @@ def test_api_servers_on_one_prefix_store_each_resource_in_one_cluster(world: Sim
     world.user.override(SECOND)
     world.settle()
     assert (reason(world), reason(world, SECOND), clusters_in_use(world)) == ("Bound", "Manual", {"": "a"})
+
+
+# --- Another API server takes over a prefix
+
+
+def retire_first_api_server(world: Simulation) -> None:
+    world.user.scale_api_server("red", 0)
+    world.settle()
+    world.user.delete(BINDING, "red")
+    world.settle()
+
+
+@pytest.mark.parametrize(("resources", "expected"), [((), "MoveNotAccepted"), ((PODS,), "Manual")])
+@pytest.mark.parametrize("has_old_keys", [False, True])
+def test_successor_inherits_where_the_prefix_stores_its_resources(
+    world: Simulation, resources: tuple[str, ...], expected: str, has_old_keys: bool
+) -> None:
+    start_clusters(world)
+    start_with(world, *(() if has_old_keys else (PODS,)))
+    move(world, "red", PODS)
+    retire_first_api_server(world)
+    bind_manually(world, SECOND, shares=False, overrides=overrides_for("a", *resources))
+    world.settle()
+    assert reason(world, SECOND) == expected
+    assert resources or "pods from EtcdCluster e to EtcdCluster a" in message(world, SECOND)
+
+
+def test_binding_joins_a_shared_prefix_after_a_move_without_consent(world: Simulation) -> None:
+    start_clusters(world)
+    start_with(world, sharePrefix=True)
+    move(world, "red", PODS)
+    world.user.bind_second_api_server("red", sharePrefix=True)
+    world.settle()
+    assert (reason(world), reason(world, SECOND)) == ("Bound", "Manual")
+
+
+def test_only_the_latest_move_on_a_prefix_counts(world: Simulation) -> None:
+    start_clusters(world)
+    start_with(world)
+    retire_first_api_server(world)
+    bind_manually(world, SECOND, shares=False)
+    world.settle()
+    move(world, SECOND, PODS)
+    world.user.delete(BINDING, SECOND)
+    world.user.apply_again(BINDING, SECOND)
+    world.settle()
+    assert reason(world, SECOND) == "Manual"
+    world.user.delete(BINDING, SECOND)
+    world.user.apply_again(BINDING, "red")
+    world.settle()
+    assert reason(world) == "MoveNotAccepted"

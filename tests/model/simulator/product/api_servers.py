@@ -193,6 +193,8 @@ class ApiServer:
             return
         files = self._mounted_files(pod)
         if name not in self.instances:
+            if self.is_rollout_stuck:
+                self._report_pull_error(pod)
             if files is None or self.is_rollout_stuck:
                 return
             self.instances[name] = Instance(flags=self._flags(pod), trusted=files.get("ca.crt", b""))
@@ -227,6 +229,12 @@ class ApiServer:
             "containerStatuses": [container],
         }
         self._store.touch(pod)
+
+    def _report_pull_error(self, pod: Manifest) -> None:
+        if "containerStatuses" not in pod["status"]:
+            state = {"waiting": {"reason": "ImagePullBackOff"}}
+            pod["status"]["containerStatuses"] = [{"name": CONTAINER, "ready": False, "state": state}]
+            self._store.touch(pod)
 
     def _mounted_files(self, pod: Manifest) -> dict[str, bytes] | None:
         """Return the files of the pod's Secret, or None if that Secret does not exist."""

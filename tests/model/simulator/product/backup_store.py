@@ -34,6 +34,7 @@ class ObjectStore:
         self.lock_period: timedelta | None = None
         self._staged = staged
         self._objects: dict[str, bytes] = {}
+        self._written_at: dict[str, datetime] = {}
         #: The content of every snapshot that was taken, by its SHA-256.
         self._snapshots: dict[str, Backup] = {}
         self._is_read_only = False
@@ -81,6 +82,7 @@ class ObjectStore:
         overwritten = [backup for backup in self.backups.values() if backup.manifest.data_name == name]
         assert not overwritten, f"the snapshot of the complete backup {name} was overwritten"
         self._objects[name] = content
+        self._written_at[name] = self._clock()
         if self.lock_period:
             self._locks[name] = self._clock() + self.lock_period
         if name.endswith(".json"):
@@ -111,7 +113,7 @@ class ObjectStore:
 
     async def list(self) -> dict[str, datetime]:
         self._connect(is_write=False)
-        return dict.fromkeys(self._objects, self._clock())
+        return {name: self._written_at[name] for name in self._objects}
 
     def _complete(self, manifest: BackupManifest) -> None:
         content = self._snapshots[manifest.snapshot_sha256]

@@ -57,7 +57,10 @@ class Ledger:
     fewest_backups: dict[str, int] = field(default_factory=dict)
     #: The tenants whose API server has used an EtcdCluster.
     bound_tenants: set[str] = field(default_factory=set)
-    #: The tenants who give up what their API server wrote to its old etcd. The consent ends with the next Git sync.
+    #: Those of `bound_tenants` whose last pod on the old etcd has stopped, which completes the first switch.
+    switched_tenants: set[str] = field(default_factory=set)
+    #: The tenants who give up what their API server wrote to its old etcd. The consent ends with a Git sync after the
+    #: first switch.
     leaving_old_etcd: set[str] = field(default_factory=set)
     #: The tenants who have accepted that their objects move to another EtcdCluster, until their binding is Ready.
     moving_tenants: set[str] = field(default_factory=set)

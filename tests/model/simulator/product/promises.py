@@ -109,6 +109,8 @@ class Promises:
             lost &= self._ledger.written_to[cluster_of(instance.etcd.name)]
         require(1, not lost, f"the API server of {tenant} runs on data without {_some(lost)}")
         self._ledger.bound_tenants.add(tenant)
+        if not any(other.etcd and other.etcd is api_server.old_etcd for other in api_server.instances.values()):
+            self._ledger.switched_tenants.add(tenant)
         self._last_used[tenant] = instance.etcd.data
         foreign = _keys_of_other_tenants(tenant, (key for key in keys if key.startswith(f"{instance.prefix}/")))
         require(7, not foreign, f"the API server of {tenant} serves {_some(foreign)}")

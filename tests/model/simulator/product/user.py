@@ -132,6 +132,7 @@ class User:
         self._ledger.deletable_volumes |= {name for name in CLUSTERS if CLUSTERS[name] == namespace}
         self._ledger.of_tenant.pop(namespace, None)
         self._ledger.bound_tenants.discard(namespace)
+        self._ledger.switched_tenants.discard(namespace)
         self._store.delete_namespace(namespace)
 
     def _record_intent(self, raw: Manifest, *, is_new: bool) -> None:
@@ -314,7 +315,7 @@ class User:
         """Apply the tenant's Deployment from Git."""
         api_server = self._world.api_servers[tenant]
         if not is_terminating(self._store.get("Namespace", tenant)):
-            if tenant in self._ledger.bound_tenants:
+            if tenant in self._ledger.switched_tenants:
                 self._ledger.leaving_old_etcd.discard(tenant)
             api_server.sync_from_git()
 

@@ -65,7 +65,7 @@ def _obstacles(world: ProductWorld) -> Iterator[str]:
         "no progress": world.jobs.hang,
         "source": not world.source.is_reachable,
         "CertificateRequest": not all(issuer.is_up for issuer in world.issuers.values()),
-        "Deployment": any(api_server.is_rollout_stuck for api_server in world.api_servers.values()),
+        "ImagePullBackOff": any(api_server.is_rollout_stuck for api_server in world.api_servers.values()),
         "spec.paused": any(raw["spec"].get("paused") for raw in world.store.all("EtcdCluster")),
     }
     yield from (word for word, applies in words.items() if applies)

@@ -93,6 +93,17 @@ def test_other_name_of_the_same_etcd_is_no_incident(world: HostedWorld) -> None:
     assert world.state == BOUND
 
 
+def test_binding_is_not_ready_while_a_pod_on_another_etcd_terminates(world: HostedWorld) -> None:
+    pod = sync_git(world, ready=False)
+    world.run()
+    pod["metadata"]["deletionTimestamp"] = START.isoformat()
+    world.run()
+    assert world.state == ("RollingOut", "RollingOut")
+    world.delete_pod("stray")
+    world.run()
+    assert world.state == BOUND
+
+
 def test_terminating_pod_that_was_ready_is_reported(world: HostedWorld) -> None:
     pod = sync_git(world, ready=False)
     world.run()

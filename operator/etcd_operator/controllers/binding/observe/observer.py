@@ -39,10 +39,10 @@ from etcd_operator.core.apiserver.overrides import (
     requested_overrides,
     resource_key_prefix,
 )
-from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
+from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, is_record
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Comparison, Endpoint, TLSIdentity
-from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
+from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces, client_labels
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import Context
@@ -80,6 +80,8 @@ class Observer:
         if observed.cluster is None:
             return base
         observed = await _with_record(reader, observed)
+        if not binding.status.arguments:
+            observed = replace(observed, prefix_records=await _list_prefix_records(reader, ApiServer.of(raw)))
         secret_copy = None
         if client_config.is_cross_namespace(base):
             secret_copy = await reader.get(SECRETS, binding.metadata.namespace, client_config.secret_name(base))
@@ -272,6 +274,13 @@ async def _with_record(reader: Reader, observed: Observation) -> Observation:
         return observed
     config_map = KubeObject(record)
     return replace(observed, data_record=ServedData.from_config_map(config_map), record_config_map=config_map)
+
+
+async def _list_prefix_records(reader: Reader, api_server: ApiServer) -> tuple[ServedData, ...]:
+    """Return the records of the namespace's API servers that have this EtcdCluster and prefix."""
+    listed = await reader.list(CONFIGMAPS, api_server.namespace, labels=client_labels(*api_server.cluster))
+    records = map(ServedData.from_config_map, filter(is_record, map(KubeObject, listed)))
+    return tuple(record for record in records if record.api_server.prefix == api_server.prefix)
 
 
 def _find_overrides(base: Observation, served: ServedData | None) -> list[Observation]:

@@ -10,7 +10,11 @@ from etcd_operator.controllers.binding.plan.control_plane import api_server_cont
 from etcd_operator.controllers.binding.plan.messages import cluster_name
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, desired_servers
 from etcd_operator.controllers.binding.state.observation import Observation, published_flags
-from etcd_operator.controllers.binding.state.storage_location import misplaced_resources, readable_container
+from etcd_operator.controllers.binding.state.storage_location import (
+    is_own_etcd,
+    misplaced_resources,
+    readable_container,
+)
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.overrides import EVENTS, OVERRIDES_FLAG, container_overrides, parse_overrides
@@ -88,12 +92,36 @@ def check_foreign_overrides(observed: Observation, desired: EtcdClientConfig | N
 
 
 def current_placement(observed: Observation) -> dict[str, str]:
-    """Return the EtcdCluster of each resource that is known to be stored outside the main one.
+    """Return the EtcdCluster of each resource that is known to be stored outside the main one."""
+    record = observed.placement_record
+    if record is None:
+        return _placement_in_arguments(observed)
+    if observed.served_data is not None or not _runs_on_prefix(observed):
+        return dict(record.overrides)
+    # Where this API server differs from the recorded one, both clusters can have objects. Any choice is then a move.
+    missing = observed.requested_placement.keys() - _placement_in_arguments(observed).keys()
+    return {resource: cluster for resource, cluster in record.overrides.items() if resource not in missing}
 
-    Without a record, these are the requested overrides that all API servers already have.
-    """
-    if observed.served_data is not None:
-        return dict(observed.served_data.overrides)
+
+def differs_from_predecessor(observed: Observation) -> bool:
+    """Whether an API server without a record lacks overrides that an earlier one on its prefix had, or has others."""
+    record = observed.placement_record
+    return observed.served_data is None and record is not None and record.overrides != _placement_in_arguments(observed)
+
+
+def _runs_on_prefix(observed: Observation) -> bool:
+    try:
+        locations = [arguments.servers_and_prefix(container) for _, container in api_server_containers(observed)]
+    except UnreadableArgumentsError:
+        return True
+    return any(
+        prefix == observed.binding.spec.prefix and is_own_etcd(observed, arguments.split_servers(servers))
+        for servers, prefix in locations
+    )
+
+
+def _placement_in_arguments(observed: Observation) -> dict[str, str]:
+    """Return the requested overrides that all API servers already have."""
     requested, containers = observed.requested_placement, [spec for _, spec in api_server_containers(observed)]
     if not requested or not containers:
         return {}
@@ -185,7 +213,8 @@ def is_new_api_server(observed: Observation) -> bool:
 
 def resources_to_accept(observed: Observation) -> list[str]:
     """Return the resources whose move can hide objects. An API server that has run can create them at any time."""
-    return sorted(changed_resources(observed) - observed.empty_resources - {EVENTS})
+    without_objects = observed.empty_resources - current_placement(observed).keys()
+    return sorted(changed_resources(observed) - without_objects - {EVENTS})
 
 
 def move_id(observed: Observation) -> str | None:
@@ -208,11 +237,15 @@ def check_move_accepted(observed: Observation) -> Problem | None:
     required = move_id(observed)
     if required is None or observed.binding.metadata.annotations.get(ACCEPT_DATA) == required:
         return None
-    placement, main = observed.requested_placement, observed.cluster_name
-    moves = [f"{resource} to EtcdCluster {placement.get(resource, main)}" for resource in resources_to_accept(observed)]
+    current, requested, main = current_placement(observed), observed.requested_placement, observed.cluster_name
+    moves = [
+        f"{resource} from EtcdCluster {current.get(resource, main)} to EtcdCluster {requested.get(resource, main)}"
+        for resource in resources_to_accept(observed)
+    ]
     return Problem(
         reason=Reason.MOVE_NOT_ACCEPTED,
         message=f"The API server is not changed, because spec.overrides would move {', '.join(moves)}. The operator"
-        " copies no objects, so the API server would no longer see the existing ones. Revert the change, or stop the"
-        f" API server and copy the keys. To continue, annotate this binding with {ACCEPT_DATA}={required}.",
+        " copies no objects. The API server would see only those in the new cluster, including outdated ones from"
+        " before an earlier move. To keep the objects, set spec.overrides to the cluster that has them. To continue,"
+        f" annotate this binding with {ACCEPT_DATA}={required}.",
     )

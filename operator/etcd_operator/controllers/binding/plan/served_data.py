@@ -84,6 +84,8 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         return None
     if observed.served_data is None and not is_switching and not _is_configured_for_cluster(observed):
         return None
+    if not is_switching and overrides.differs_from_predecessor(observed):
+        return None
     current = ServedData(
         api_server=ApiServer.of(observed.raw),
         cluster_id=cluster.status.bootstrap.cluster_id,
@@ -91,6 +93,7 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         stale_pods=_find_stale_pods(observed),
         overrides=overrides.current_placement(observed),
         moving_resources=overrides.unfinished_moves(observed),
+        move_count=observed.placement_record.move_count if observed.placement_record else 0,
     )
     current = _with_moves(observed, current, is_switching=is_switching)
     return None if current == observed.data_record else current
@@ -114,6 +117,7 @@ def _with_moves(observed: Observation, record: ServedData, *, is_switching: bool
         record,
         overrides={resource: cluster for resource, cluster in placement.items() if cluster != observed.cluster_name},
         moving_resources=record.moving_resources.union(started),
+        move_count=record.move_count + len(started),
         planned_moves={
             resource: cluster
             for resource, cluster in planned.items()

@@ -15,6 +15,7 @@ from etcd_operator.core.apiserver.overrides import (
 )
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
+from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
@@ -223,6 +224,8 @@ class Observation:
     data_record: ServedData | None = None
     #: That ConfigMap, which also has the record of stray writes.
     record_config_map: KubeObject | None = None
+    #: The records of all API servers in the namespace that used this prefix. Read until the binding has arguments.
+    prefix_records: tuple[ServedData, ...] = ()
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
     #: The namespaces that the EtcdCluster allows, but whose bindings could not be read into `other_bindings`.
@@ -303,6 +306,14 @@ class Observation:
     def served_data(self) -> ServedData | None:
         """The data that the API server uses in the EtcdCluster. None before its first switch."""
         return self.data_record or ServedData.from_status(self.raw)
+
+    @property
+    def placement_record(self) -> ServedData | None:
+        """The record with the latest move on this prefix. That can be the record of another API server."""
+        lineage = cluster_lineage(self.cluster.status) if self.cluster else frozenset[str]()
+        own = [self.served_data] if self.served_data else []
+        related = [record for record in self.prefix_records if record.is_ancestor_of(lineage)]
+        return max((*own, *related), key=lambda record: record.move_count, default=None)
 
     def is_stale(self, pod: Pod) -> bool:
         """Return whether the pod ran before the user accepted other data, and so still caches the old objects."""

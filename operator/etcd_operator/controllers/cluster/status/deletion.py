@@ -16,7 +16,7 @@ def deletion_condition(observed: Observation) -> ConditionState | None:
     if bindings:
         causes.append(
             f"It is used by ApiServerBinding {list_names(bindings)}. Stop or move each API server, and then delete its"
-            " binding."
+            " binding. If a binding names the cluster only in spec.overrides, remove that entry instead."
         )
     if unreadable:
         causes.append(
