@@ -32,6 +32,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         schedules = pool.submit(objects.list_for, kubectl, EtcdBackupSchedule, name)
         migrations = pool.submit(objects.list_for, kubectl, EtcdMigration, name)
         operators = pool.submit(_operators, kubectl)
+        neighbors = pool.submit(objects.list_all, kubectl, EtcdCluster) if cluster.status.access_control else None
         namespaces = sorted({cluster.metadata.namespace, *cluster.spec.access.binding_namespaces})
         reads = {namespace: pool.submit(_bindings, kubectl, cluster, namespace) for namespace in namespaces}
     groups = [_optional(f"bindings in {namespace}", read.result, unreadable) for namespace, read in reads.items()]
@@ -47,6 +48,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         migrations=_optional("migrations", migrations.result, unreadable),
         bindings=None if None in groups and not bindings else bindings,
         operators=_optional("operator health", operators.result, unreadable),
+        neighbors=_optional("other clusters", neighbors.result, unreadable) if neighbors else None,
         unreadable=unreadable,
     )
 

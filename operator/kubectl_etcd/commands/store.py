@@ -59,7 +59,8 @@ def list_stored_backups(
     elif backups:
         print(terminal.render(stored_backup_table(backups, datetime.now(UTC), is_verified=verify)))
     else:
-        terminal.note(f"No backups were found in {store_url(store)}")
+        hint = "" if store_url(store).endswith("/") else " (if the prefix is a folder, end it with a slash)"
+        terminal.note(f"No backups were found in {store_url(store)}{hint}")
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
         raise CommandError(f"{count} of {len(backups)} backups cannot be restored.")
 

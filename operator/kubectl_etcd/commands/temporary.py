@@ -33,7 +33,8 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
     except KubectlError as error:
         if error.reason in ("Forbidden", "AlreadyExists"):
             deletion.pop_all()
-        raise CommandError(f"The temporary {kind} {name} was not created: {error}") from None
+        advice = "Raise the quota, or free some of it." if "exceeded quota" in str(error) else ""
+        raise CommandError(sentences(f"The temporary {kind} {name} was not created: {error}", advice)) from None
 
 
 def fit_to_namespace(kubectl: Kubectl, manifest: Manifest) -> Manifest:

@@ -39,6 +39,8 @@ class Overview:
     migrations: Sequence[EtcdMigration] | None = None
     bindings: Sequence[ApiServerBinding] | None = None
     operators: Sequence[Workload] | None = None
+    #: All clusters in the namespace. An API server with overrides has its etcd user in several of them.
+    neighbors: Sequence[EtcdCluster] | None = None
     unreadable: Mapping[str, str] = field(default_factory=dict)
 
 

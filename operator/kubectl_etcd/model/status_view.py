@@ -109,7 +109,7 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
     yield "Alarms", _alarms(overview)
     yield "Certificates", _certificates(overview)
     if status.access_control:
-        yield "Access control", _access_control(status.access_control)
+        yield "Access control", _access_control(overview, status.access_control)
     yield "Last backup", _last_backup(overview)
     if backup := failed_backup(overview):
         yield "Failed backup", _related(backup)
@@ -195,16 +195,24 @@ def _certificates(overview: Overview) -> Text:
     return Text(", ").join(parts) or _UNKNOWN
 
 
-def _access_control(status: AccessControlStatus) -> Text:
+def _access_control(overview: Overview, status: AccessControlStatus) -> Text:
     lines = [Text(status.phase, "" if status.phase == "Enforced" else "yellow")]
     for user in status.users:
         subject = f"binding {user.binding}" if user.binding else f"client {user.name}"
         detail = user.message
         if user.state == "Retained":
-            detail = f"The binding was deleted. To revoke its etcd access, delete Secret {user.secret_name}."
+            secrets = " and ".join(f"Secret {name}" for name in _retained_secrets(overview, user.name))
+            detail = f"The binding was deleted. To revoke its etcd access, delete {secrets}."
         line = f"{subject}, {user.state}: {detail}" if detail else f"{subject}, {user.state}"
         lines.append(Text(line, "" if user.state == "Applied" else "yellow"))
     return Text("\n").join(lines)
+
+
+def _retained_secrets(overview: Overview, user_name: str) -> list[str]:
+    """Return the Secrets that keep this etcd user. Its one certificate is valid in all clusters that have the user."""
+    statuses = (cluster.status.access_control for cluster in (overview.cluster, *(overview.neighbors or ())))
+    users = (user for status in statuses if status for user in status.users if user.name == user_name)
+    return sorted({user.secret_name for user in users if user.state == "Retained" and user.secret_name})
 
 
 def _last_backup(overview: Overview) -> Text:

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.kube.views import Workload
 from kubectl_etcd import terminal
 from kubectl_etcd.model.overview import Overview, next_steps
@@ -38,6 +39,17 @@ def operator(shard: str, *, ready: int = 1) -> Workload:
 
 def show(**changes: Any) -> str:
     return terminal.render(cluster_view(replace(HEALTHY, **changes)))
+
+
+def test_revocation_covers_the_clusters_of_overrides() -> None:
+    def with_user(secret: str, **fields: str) -> EtcdCluster:
+        user = {"name": "binding:x", "binding": "red/api", "secretName": secret, "state": "Retained", **fields}
+        return cluster(accessControl={"phase": "Enforced", "users": [user]})
+
+    own, events = with_user("a-binding-1"), with_user("e-binding-1")
+    others = [with_user("f-binding-2", name="binding:y"), with_user("g-binding-1", state="Applied")]
+    text = " ".join(show(cluster=own, neighbors=[own, events, *others]).split())
+    assert "delete Secret a-binding-1 and Secret e-binding-1." in text
 
 
 def test_access_control_lists_each_user_with_its_remedy() -> None:
