@@ -160,7 +160,7 @@ def test_default_resources_satisfy_a_quota_that_the_members_satisfy(name: str) -
 
 @pytest.mark.parametrize("name", HELPERS)
 def test_helper_settings_reach_every_container(name: str) -> None:
-    variable = {"name": "HTTPS_PROXY", "value": "proxy"}
+    variable = {"name": "AWS_REQUEST_PAYER", "value": "true"}
     spec = {"containers": [{"name": "helper", "env": [variable]}]}
     helpers = {"resources": RESOURCES, "podTemplate": {"metadata": {"labels": {"team": "b"}}, "spec": spec}}
     pod = HELPERS[name](desired_with(helpers=helpers, podTemplate={"metadata": {"labels": {"team": "a"}}}))
@@ -295,3 +295,10 @@ def test_concurrent_containers_share_the_maximum_for_a_pod() -> None:
     job = build_save_job(backup(verify="Restore"), cluster_of(desired_with(resources=RESOURCES)), image="i")
     fitted = fit_resources(job, [{"spec": {"limits": [{"type": "Pod", "max": {"cpu": "301m"}}]}}])
     assert {container["resources"]["limits"]["cpu"] for container in containers(template_of(fitted))} == {"150m"}
+
+
+@pytest.mark.parametrize("name", ["HTTP_PROXY", "https_proxy"])
+def test_cluster_cannot_set_a_proxy_that_a_new_cluster_would_lack(name: str) -> None:
+    spec = {"containers": [{"name": "helper", "env": [{"name": name, "value": "http://proxy:3128"}]}]}
+    (problem,) = find_spec_problems(desired_with(helpers={"podTemplate": {"spec": spec}}).spec)
+    assert "proxyURL" in problem

@@ -22,20 +22,27 @@ from etcd_operator.core.kube.timestamps import timestamp
 
 MAX_CONCURRENT_READS = 8
 #: See `core.helper.protocol.data_name`.
-_DATA_NAME = re.compile(r"(.+)\.[^.]+\.db\.zst(\.age)?")
+_DATA_NAME = re.compile(r"([a-z0-9.-]+)\.[^.]+\.db\.zst(\.age)?")
 _MANIFEST_NAME = re.compile(r"([a-z0-9.-]+)\.json")
 
 
 async def read_catalog(store: BackupStore) -> list[StoredBackup]:
     """Return the backups in the store, oldest first. Other files are ignored. Raises `StoreError`."""
     files = await store.list()
-    names_with_data = {match[1] for file in files if (match := _DATA_NAME.fullmatch(file))}
+    data_times = {match[1]: time for file, time in files.items() if (match := _DATA_NAME.fullmatch(file))}
     names = [match[1] for file in files if (match := _MANIFEST_NAME.fullmatch(file))]
     backups = []
     for start in range(0, len(names), MAX_CONCURRENT_READS):
         batch = names[start : start + MAX_CONCURRENT_READS]
-        backups += await asyncio.gather(*(_describe(store, name, files, name in names_with_data) for name in batch))
+        backups += await asyncio.gather(*(_describe(store, name, files, name in data_times) for name in batch))
+    backups += [_without_manifest(name, data_times[name]) for name in data_times.keys() - names]
     return sorted(filter(None, backups), key=_position)
+
+
+def _without_manifest(name: str, time: datetime) -> StoredBackup:
+    """Describe data without a manifest. Even Object Lock lets anyone hide the manifest behind a delete marker."""
+    problem = f"The backup is unfinished, or its file {manifest_name(name)} was deleted."
+    return StoredBackup(name=name, time=timestamp(time), manifest=None, problem=problem)
 
 
 def _position(backup: StoredBackup) -> tuple[str, int]:

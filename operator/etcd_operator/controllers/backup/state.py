@@ -157,6 +157,11 @@ class Observation:
         return sentences(self.problem or f"{self.job_end.message or 'The Job failed'} ({self.job_end.reason})")
 
     @property
+    def has_etcd_error(self) -> bool:
+        """Whether the last attempt failed because of the members, and not because of the store."""
+        return self._last_failure is not None and self._last_failure.code == ErrorCode.ETCD_ERROR
+
+    @property
     def lost_node(self) -> str:
         """The node on which the newest pod is stuck terminating, or "" if there is none."""
         pod = self.pods[-1] if self.pods else None

@@ -63,6 +63,8 @@ def evaluate_backup(observed: Observation, problem: Problem | None) -> BackupRep
         if _backup_details(observed) and not observed.failed_permanently:
             return _report_completion(observed, test_restore_error=cause)
         message = f"The backup failed and will not be retried: {cause} Any data that it wrote remains in the store."
+        if observed.has_etcd_error:
+            message += f" To check the members, run `kubectl etcd status {observed.backup.spec.cluster_ref.name}`."
         return BackupReport("Failed", BackupReason.FAILED, message)
     if observed.stall:
         return BackupReport("Running", BackupReason.RETRYING, observed.stall)

@@ -99,7 +99,8 @@ async def _with_search(kube: Kube, images: AgentImage, observed: Observation) ->
         return observed
     task = search_task(restore, location.store, observed.cluster)
     search = await observe_store_run(kube, images, StoreRun(owner=restore, task=task))
-    return replace(observed, search=search, source=restore.status.source or found_source(search, observed.at))
+    replaced = observed.cluster if restore.spec.cluster_ref else None
+    return replace(observed, search=search, source=restore.status.source or found_source(search, replaced, observed.at))
 
 
 async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | None:

@@ -33,6 +33,7 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
         at=now,
         backups=sort_backups(backups, now),
         cluster=cluster_status,
+        has_cluster=cluster is not None,
         store_check=await _find_store_check(reader, schedule, cluster),
     )
 

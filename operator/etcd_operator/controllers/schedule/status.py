@@ -146,6 +146,12 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
     if blocked := next((backup for backup in observed.backups if backup.deletion_blocked), None):
         message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
         return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
+    if not observed.has_cluster:
+        message = (
+            f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
+            "recreate this schedule with another spec.clusterRef."
+        )
+        return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)
     return None
 
 
@@ -155,7 +161,7 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
         return ""
     stored = Quantity.from_bytes(sum(backup.stored_bytes for backup in locked))
     return (
-        f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}). "
+        f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}B). "
         f"The next lock ends at {min(times):%Y-%m-%d %H:%M} UTC."
     )
 

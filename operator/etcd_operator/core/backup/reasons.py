@@ -86,6 +86,7 @@ class ScheduleReason(StrEnum):
     CHECKING_STORE = "CheckingStore"
     STORE_NOT_READY = "StoreNotReady"
     SUSPENDED = "Suspended"
+    CLUSTER_NOT_FOUND = "ClusterNotFound"
     CLUSTER_HIBERNATED = "ClusterHibernated"
     INVALID_SPEC = "InvalidSpec"
     NO_BACKUP_YET = "NoBackupYet"

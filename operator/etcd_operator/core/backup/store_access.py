@@ -20,7 +20,7 @@ from etcd_operator.core.helper.protocol import (
     ImportOptions,
     data_name,
 )
-from etcd_operator.core.helper.settings import HELPER_CONTAINER, helper_problems
+from etcd_operator.core.helper.settings import HELPER_CONTAINER, PROXY_VARIABLES, helper_problems
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.pod_template import container_patch
@@ -34,7 +34,7 @@ _IDENTITY_VOLUME, _IDENTITY_PATH = "backup-identity", "/backup-identity"
 _AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
 
 #: The environment variables that change how the storage libraries reach a store.
-_STORE_VARIABLES = re.compile(r"(?i:(https?|all)_proxy)|(AWS|AZURE|GOOGLE|SSL_CERT)_\w+")
+_STORE_VARIABLES = re.compile(rf"{PROXY_VARIABLES.pattern}|(AWS|AZURE|GOOGLE|SSL_CERT)_\w+")
 
 #: The places where the storage libraries find CAs and host names.
 _TRUST_PATHS = re.compile(r"/etc/(ssl|pki|hosts|resolv)|/usr/lib/ssl")
@@ -137,7 +137,7 @@ def backup_settings_problems(settings: HelperSpec, store: Store) -> list[str]:
     message = (
         f"The field spec.podTemplate sets {list_names(fields)}, which a restore would lack. Use proxyURL, caRef, "
         "credentialsRef or serviceAccountName in spec.store instead. Put other settings for the store in "
-        "spec.helpers.podTemplate of the EtcdCluster, which also applies to its restores."
+        "spec.helpers.podTemplate of the EtcdCluster, and of any new cluster that you restore into."
     )
     return [message]
 

@@ -3,6 +3,7 @@
 A helper pod performs one task for the operator, such as saving a backup. Its settings are resources and a pod template.
 """
 
+import re
 from collections.abc import Collection, Mapping
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
@@ -24,6 +25,8 @@ from etcd_operator.core.kube.views import KubeObject
 HELPER_CONTAINER = "helper"
 #: The default CPU limit of containers that transfer a snapshot. A ResourceQuota on limits rejects a pod without one.
 CPU_LIMIT_CORES = 2
+#: The environment variables that send the requests of the storage libraries through a proxy.
+PROXY_VARIABLES = re.compile(r"(?i:(https?|all)_proxy)")
 #: The volume names that the operator uses in helper pods. A user's template must not use them.
 RESERVED_VOLUMES = (
     "backup-identity",
@@ -106,7 +109,15 @@ def inherited_settings_annotation(cluster: EtcdClusterSpec) -> str | None:
 
 def cluster_helper_problems(cluster: EtcdClusterSpec) -> list[str]:
     """Return one message for each reason why an EtcdCluster's `spec.helpers` cannot be used."""
-    return helper_problems(cluster.helpers, "spec.helpers")
+    if problems := helper_problems(cluster.helpers, "spec.helpers"):
+        return problems
+    variables = keyed_items(container_patch(cluster.helpers.pod_template, HELPER_CONTAINER).get("env"), "name")
+    return [
+        f"The field spec.helpers.podTemplate sets the variable {variable['name']}, which a restore into a new cluster "
+        "would lack. Set proxyURL in the store instead."
+        for variable in variables
+        if PROXY_VARIABLES.fullmatch(variable["name"])
+    ]
 
 
 def settings_digest(settings: HelperSpec) -> str:

@@ -110,6 +110,25 @@ def test_latest_backup_is_restored_without_any_object(world: Simulation) -> None
     assert (world.status("EtcdRestore", "a-back")["backup"], store_objects(world)) == ("a-new", [])
 
 
+def test_latest_backup_of_another_cluster_does_not_replace_the_data(world: Simulation) -> None:
+    world.user.create_neighbor("a", members=1)
+    world.settle()
+    back_up(world, "e-1")
+    world.user.restore("a-back", LATEST)
+    world.settle()
+    assert world.phase("EtcdRestore", "a-back") == "Failed"
+    assert "e-1 is from ns/e" in world.status("EtcdRestore", "a-back")["message"]
+
+
+def test_schedule_is_ready_only_while_its_cluster_exists(world: Simulation) -> None:
+    world.user.schedule("e", 2)
+    world.run(5)
+    assert world.phase("EtcdBackupSchedule", "e-auto") == "Degraded"
+    world.user.create_neighbor("a", members=1)
+    world.settle()
+    assert world.is_ready("EtcdBackupSchedule", "e-auto")
+
+
 def test_safety_snapshot_is_not_the_latest_backup(world: Simulation) -> None:
     back_up(world, "a-1")
     for name in ("a-first", "a-second"):

@@ -33,7 +33,7 @@ async def refusal(store: Folder) -> str:
 
 
 async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> None:
-    for name in ("notes.json", "snapshot.db", "unfinished.1a2b3c4d.db.zst"):
+    for name in ("notes.json", "snapshot.db", "z-first.1a2b3c4d.db.zst"):
         (tmp_path / name).write_text("{}")
     (tmp_path / "folder.json").mkdir()
     (backup,) = await read_catalog(store)
@@ -65,11 +65,13 @@ async def test_backup_that_may_lack_earlier_data_is_not_selected(store: Folder, 
     assert "second" in message
 
 
-@pytest.mark.parametrize("damage", ["manifest", "data"])
+@pytest.mark.parametrize("damage", ["manifest", "hidden manifest", "data"])
 async def test_unusable_latest_backup_is_not_skipped(store: Folder, tmp_path: Path, damage: str) -> None:
     await save_backup(store, "second", revision=2000)
     if damage == "manifest":
         (tmp_path / "second.json").write_text("{")
+    elif damage == "hidden manifest":
+        (tmp_path / "second.json").unlink()
     else:
         data_file(tmp_path, "second").unlink()
     assert "Backup second may be the latest" in await refusal(store)

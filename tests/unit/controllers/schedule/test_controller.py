@@ -36,6 +36,7 @@ class World(Api):
         super().__init__()
         self.at = SCHEDULE_CREATED_AT
         self.metrics = Metrics()
+        self.put({"kind": "EtcdCluster", "metadata": {"name": "a", "namespace": "ns"}, "spec": {}})
         self.restart()
 
     def too_old_gauge(self) -> float | None:

@@ -1,10 +1,13 @@
 """Selects the backup for `spec.from.location.latest`. A pod reads the store, and the status records its choice."""
 
+from collections.abc import Mapping
 from datetime import datetime
+from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.store import BackupLocation, Store
+from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreRun, StoreTask, store_pod_name
@@ -34,10 +37,21 @@ def _new_cluster_spec(restore: EtcdRestore) -> EtcdClusterSpec:
         return EtcdClusterSpec()
 
 
-def found_source(search: StoreRun, now: datetime) -> RestoreSource | Problem:
-    """Return the backup that the search selected, or why there is none yet."""
+def found_source(search: StoreRun, replaced: EtcdCluster | None, now: datetime) -> RestoreSource | Problem:
+    """Return the backup that the search selected, or why there is none.
+
+    Args:
+        replaced: The EtcdCluster whose data the restore replaces, or None for a new cluster.
+    """
     store, result = search.task.store, search.result
     if isinstance(result, Succeeded) and (manifest := result.result):
+        if replaced and not _is_backup_of(manifest, replaced):
+            message = (
+                f"No data was restored. The latest backup {manifest['name']} is from {manifest['namespace']}/"
+                f"{manifest['cluster']}, and unrelated to the data of EtcdCluster {replaced.metadata.name}. Check the "
+                "store's prefix or path. To restore that backup, create another EtcdRestore with location.name."
+            )
+            return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
         # The recipients are left out. Anyone who can write to the store could add a key for the safety snapshot.
         return RestoreSource(
             location=BackupLocation(store=store, name=manifest["name"]),
@@ -59,3 +73,9 @@ def found_source(search: StoreRun, now: datetime) -> RestoreSource | Problem:
         transient=not cause,
         requeue_after=STORE_POD_POLL_SECONDS,
     )
+
+
+def _is_backup_of(manifest: Mapping[str, Any], cluster: EtcdCluster) -> bool:
+    """Whether the backup is from this EtcdCluster, from an earlier one of its name, or from the source of its data."""
+    has_same_name = (manifest["namespace"], manifest["cluster"]) == (cluster.metadata.namespace, cluster.metadata.name)
+    return has_same_name or manifest["cluster_id"] in cluster_lineage(cluster.status)

@@ -83,6 +83,7 @@ class Observation:
     backups: tuple[BackupRecord, ...] = ()
     #: The status of the EtcdCluster. It is empty if the cluster does not exist.
     cluster: EtcdClusterStatus = field(default_factory=EtcdClusterStatus)
+    has_cluster: bool = True
     #: The test of the store. None if the status records its success and its pod is gone.
     store_check: StoreRun | None = None
 
