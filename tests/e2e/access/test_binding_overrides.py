@@ -116,7 +116,7 @@ def test_events_land_in_the_second_etcd(hosted: HostedApiServer) -> None:
 def test_resource_with_objects_does_not_move_without_consent(hosted: HostedApiServer) -> None:
     before = hosted.arguments()
     apply_binding(hosted, overrides=[*OVERRIDES, {"resource": "configmaps", "clusterRef": {"name": "events"}}])
-    binding_of(hosted).wait_reason("MoveNotAccepted", "configmaps to EtcdCluster events")
+    binding_of(hosted).wait_reason("MoveNotAccepted", "configmaps from EtcdCluster a to EtcdCluster events")
     assert hosted.arguments() == before
     apply_binding(hosted)
     binding_of(hosted).wait_reason("Bound")

@@ -41,7 +41,7 @@ async def read_catalog(store: BackupStore) -> list[StoredBackup]:
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:
     """Describe data without a manifest. Even Object Lock lets anyone hide the manifest behind a delete marker."""
-    problem = f"The backup is unfinished, or its file {manifest_name(name)} was deleted."
+    problem = f"The backup is still running or has failed, or its file {manifest_name(name)} was deleted."
     return StoredBackup(name=name, time=timestamp(time), manifest=None, problem=problem)
 
 

@@ -97,7 +97,7 @@ class ServedData:
         moving_resources: The resources whose last move some instances have not followed yet.
         planned_moves: The name of the destination EtcdCluster for each resource whose move is about to start. The move
             can still fail, so `overrides` changes only when the API server's arguments show it.
-        move_count: The number of moves on this prefix, including those of earlier API servers.
+        move_count: Orders the records of a prefix. Each move sets it above that of all others.
     """
 
     api_server: ApiServer

@@ -50,7 +50,8 @@ RESERVED_VOLUMES = (
 def helper_settings(cluster: EtcdClusterSpec) -> HelperSpec:
     """Merge `spec.helpers` over the settings inherited from the members. Ignore its pod template if that is invalid."""
     inherited = layer_templates(inherited_template(cluster, HELPER_CONTAINER), _inherited_cpu_limit(cluster))
-    own = HelperSpec(resources=cluster.helpers.resources) if cluster_helper_problems(cluster) else cluster.helpers
+    is_invalid = helper_problems(cluster.helpers, "spec.helpers")
+    own = HelperSpec(resources=cluster.helpers.resources) if is_invalid else cluster.helpers
     return layer_settings(HelperSpec(pod_template=inherited), own)
 
 

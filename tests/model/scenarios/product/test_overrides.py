@@ -610,3 +610,34 @@ def test_only_the_latest_move_on_a_prefix_counts(world: Simulation) -> None:
     world.user.apply_again(BINDING, "red")
     world.settle()
     assert reason(world) == "MoveNotAccepted"
+
+
+def test_moves_of_bindings_on_a_shared_prefix_are_ordered(world: Simulation) -> None:
+    start_clusters(world)
+    start_with(world, sharePrefix=True)
+    world.user.bind_second_api_server("red", sharePrefix=True)
+    world.settle()
+    for resources in ((PODS,), ()):
+        world.user.override(SECOND, *resources)
+        move(world, "red", *resources)
+    retire_first_api_server(world)
+    move(world, SECOND, PODS)
+    world.user.delete(BINDING, SECOND)
+    world.user.apply_again(BINDING, "red")
+    world.settle()
+    assert reason(world) == "MoveNotAccepted"
+
+
+@pytest.mark.parametrize("resources", [(), (PODS,)])
+def test_successor_asks_if_a_move_may_have_started(world: Simulation, resources: tuple[str, ...]) -> None:
+    start_clusters(world)
+    start_with(world)
+    retire_first_api_server(world)
+    record = next(raw for raw in world.store.contents("red") if raw["kind"] == "ConfigMap")
+    world.store.patch("ConfigMap", record["metadata"]["name"], {"data": {"plannedMoves": "pods=e"}})
+    bind_manually(world, SECOND, shares=False, overrides=overrides_for("a", *resources))
+    world.settle()
+    assert "Two EtcdClusters may have current pods" in message(world, SECOND)
+    world.user.accept_move(SECOND)
+    world.settle()
+    assert reason(world, SECOND) == "Manual"

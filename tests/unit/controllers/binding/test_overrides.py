@@ -10,6 +10,7 @@ from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
 from etcd_operator.controllers.binding.state.client_config import ORIGINAL
 from etcd_operator.core.apiserver.arguments import flags
 from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
+from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
 from etcd_operator.core.kube.names import ACCEPT_DATA, CLIENT_OF, OVERRIDE_CLIENT_PREFIX, Manifest
 from etcd_operator.core.pki.issuing import generate_ca, issue
 from unit.controllers.binding.test_controller import (
@@ -222,3 +223,19 @@ def test_first_kubeadm_switch_is_not_recorded_while_the_agent_can_refuse_it(
     scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/{resource}#{EXTERNAL_URL}"))
     expected = {"name": "e", "resources": [resource], "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}
     assert status(scenario.host)["overrides"] == [expected]
+
+
+@pytest.mark.parametrize("resources", [(), ("pods",)])
+def test_kubeadm_successor_inherits_the_overrides(monkeypatch: pytest.MonkeyPatch, resources: tuple[str, ...]) -> None:
+    scenario = Scenario(monkeypatch=monkeypatch)
+    add_second_cluster(scenario.host)
+    earlier = ApiServer(namespace="ns", cluster=("ns", "a"), kind="manual", name="", container="", prefix="/registry")
+    record = ServedData(api_server=earlier, cluster_id="1", overrides={"pods": "e"}, move_count=1)
+    scenario.host.put("ConfigMap", earlier.record_name, record.to_config_map())
+    scenario.bind(overrides=overrides(*resources))
+    if not resources:
+        scenario.run_operator(CrashPoint(), lambda _: "moveID" in status(scenario.host))
+        accept_move(scenario.host)
+    flag = f"/pods#{EXTERNAL_URL}" if resources else None
+    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, flag))
+    assert status(scenario.host)["etcdClusterID"] == "1"

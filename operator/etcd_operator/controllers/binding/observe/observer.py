@@ -80,7 +80,7 @@ class Observer:
         if observed.cluster is None:
             return base
         observed = await _with_record(reader, observed)
-        if not binding.status.arguments:
+        if refresh or observed.data_record is None or not binding.status.arguments:
             observed = replace(observed, prefix_records=await _list_prefix_records(reader, ApiServer.of(raw)))
         secret_copy = None
         if client_config.is_cross_namespace(base):

@@ -5,6 +5,7 @@ the served data says where each resource is stored, because the binding and the 
 """
 
 import hashlib
+from collections.abc import Mapping
 
 from etcd_operator.controllers.binding.plan.control_plane import api_server_containers
 from etcd_operator.controllers.binding.plan.messages import cluster_name
@@ -21,7 +22,7 @@ from etcd_operator.core.apiserver.overrides import EVENTS, OVERRIDES_FLAG, conta
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.core.pki.inspection import PKIError, signed_by
-from etcd_operator.core.problem import Problem, list_names
+from etcd_operator.core.problem import Problem, list_names, sentences
 
 #: The limit for an entry of `status.arguments`.
 MAX_ARGUMENT_CHARS = 4096
@@ -94,19 +95,23 @@ def check_foreign_overrides(observed: Observation, desired: EtcdClientConfig | N
 def current_placement(observed: Observation) -> dict[str, str]:
     """Return the EtcdCluster of each resource that is known to be stored outside the main one."""
     record = observed.placement_record
-    if record is None:
-        return _placement_in_arguments(observed)
-    if observed.served_data is not None or not _runs_on_prefix(observed):
-        return dict(record.overrides)
-    # Where this API server differs from the recorded one, both clusters can have objects. Any choice is then a move.
-    missing = observed.requested_placement.keys() - _placement_in_arguments(observed).keys()
-    return {resource: cluster for resource, cluster in record.overrides.items() if resource not in missing}
+    return dict(record.overrides) if record else _placement_in_arguments(observed)
 
 
-def differs_from_predecessor(observed: Observation) -> bool:
-    """Whether an API server without a record lacks overrides that an earlier one on its prefix had, or has others."""
+def split_resources(observed: Observation) -> frozenset[str]:
+    """Return the resources that may have current objects in two EtcdClusters when a binding takes over a prefix.
+
+    An earlier API server may have begun a move, or this one already runs with other overrides than the earlier one had.
+    """
     record = observed.placement_record
-    return observed.served_data is None and record is not None and record.overrides != _placement_in_arguments(observed)
+    if record is None or observed.served_data is not None or observed.binding.status.arguments:
+        return frozenset()
+    own = _placement_in_arguments(observed) if _runs_on_prefix(observed) else record.overrides
+    return frozenset(record.planned_moves) | _differences(record.overrides, own)
+
+
+def _differences(one: Mapping[str, str], other: Mapping[str, str]) -> frozenset[str]:
+    return frozenset(resource for resource in {*one, *other} if one.get(resource) != other.get(resource))
 
 
 def _runs_on_prefix(observed: Observation) -> bool:
@@ -138,10 +143,7 @@ def _placement_in_arguments(observed: Observation) -> dict[str, str]:
 
 def changed_resources(observed: Observation) -> frozenset[str]:
     """Return the resources that the spec stores elsewhere than the API server does."""
-    current, requested = current_placement(observed), observed.requested_placement
-    return frozenset(
-        resource for resource in {*current, *requested} if current.get(resource) != requested.get(resource)
-    )
+    return _differences(current_placement(observed), observed.requested_placement)
 
 
 def unfinished_moves(observed: Observation) -> frozenset[str]:
@@ -212,6 +214,11 @@ def is_new_api_server(observed: Observation) -> bool:
 
 
 def resources_to_accept(observed: Observation) -> list[str]:
+    """Return the resources of which the spec can hide objects."""
+    return sorted({*_risky_moves(observed), *split_resources(observed)} - {EVENTS})
+
+
+def _risky_moves(observed: Observation) -> list[str]:
     """Return the resources whose move can hide objects. An API server that has run can create them at any time."""
     without_objects = observed.empty_resources - current_placement(observed).keys()
     return sorted(changed_resources(observed) - without_objects - {EVENTS})
@@ -222,9 +229,9 @@ def move_id(observed: Observation) -> str | None:
 
     A new value includes the resourceVersion. Consent that the status has dropped therefore never applies again.
     """
-    resources = resources_to_accept(observed)
-    if not resources:
+    if not resources_to_accept(observed):
         return None
+    resources = _risky_moves(observed)
     metadata, published = observed.binding.metadata, observed.binding.status.move_id
     request = hashlib.sha256(f"{metadata.uid}/{metadata.generation}/{resources}".encode()).hexdigest()[:8]
     if published and published.startswith(f"{request}-"):
@@ -237,15 +244,35 @@ def check_move_accepted(observed: Observation) -> Problem | None:
     required = move_id(observed)
     if required is None or observed.binding.metadata.annotations.get(ACCEPT_DATA) == required:
         return None
+    message = sentences(
+        "The API server is not changed.",
+        _describe_moves(observed),
+        _describe_split(observed),
+        f"To continue, annotate this binding with {ACCEPT_DATA}={required}.",
+    )
+    return Problem(reason=Reason.MOVE_NOT_ACCEPTED, message=message)
+
+
+def _describe_moves(observed: Observation) -> str:
     current, requested, main = current_placement(observed), observed.requested_placement, observed.cluster_name
     moves = [
         f"{resource} from EtcdCluster {current.get(resource, main)} to EtcdCluster {requested.get(resource, main)}"
-        for resource in resources_to_accept(observed)
+        for resource in _risky_moves(observed)
     ]
-    return Problem(
-        reason=Reason.MOVE_NOT_ACCEPTED,
-        message=f"The API server is not changed, because spec.overrides would move {', '.join(moves)}. The operator"
-        " copies no objects. The API server would see only those in the new cluster, including outdated ones from"
-        " before an earlier move. To keep the objects, set spec.overrides to the cluster that has them. To continue,"
-        f" annotate this binding with {ACCEPT_DATA}={required}.",
+    if not moves:
+        return ""
+    return (
+        f"The field spec.overrides would move {', '.join(moves)}. The operator copies no objects. The API server would"
+        " see only those in the new cluster, including outdated ones from before an earlier move. To keep the objects"
+        f" where they are, correct spec.overrides. A resource without an entry is stored in EtcdCluster {main}."
+    )
+
+
+def _describe_split(observed: Observation) -> str:
+    resources = sorted(split_resources(observed) - {EVENTS})
+    if not resources:
+        return ""
+    return (
+        f"Two EtcdClusters may have current {list_names(resources)}, because an earlier API server on this prefix had"
+        " other overrides or was moving them. Check that spec.overrides selects the objects that you need."
     )

@@ -84,7 +84,7 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         return None
     if observed.served_data is None and not is_switching and not _is_configured_for_cluster(observed):
         return None
-    if not is_switching and overrides.differs_from_predecessor(observed):
+    if not is_switching and overrides.split_resources(observed):
         return None
     current = ServedData(
         api_server=ApiServer.of(observed.raw),
@@ -93,10 +93,21 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         stale_pods=_find_stale_pods(observed),
         overrides=overrides.current_placement(observed),
         moving_resources=overrides.unfinished_moves(observed),
-        move_count=observed.placement_record.move_count if observed.placement_record else 0,
+        move_count=_present_move_count(observed),
     )
     current = _with_moves(observed, current, is_switching=is_switching)
     return None if current == observed.data_record else current
+
+
+def _present_move_count(observed: Observation) -> int:
+    if observed.served_data is not None and observed.data_record is None:
+        return _next_move_count(observed)  # The record was deleted, and the status has no count.
+    return observed.placement_record.move_count if observed.placement_record else 0
+
+
+def _next_move_count(observed: Observation) -> int:
+    records = (*observed.prefix_records, observed.data_record)
+    return 1 + max((record.move_count for record in records if record), default=0)
 
 
 def _with_moves(observed: Observation, record: ServedData, *, is_switching: bool) -> ServedData:
@@ -117,7 +128,7 @@ def _with_moves(observed: Observation, record: ServedData, *, is_switching: bool
         record,
         overrides={resource: cluster for resource, cluster in placement.items() if cluster != observed.cluster_name},
         moving_resources=record.moving_resources.union(started),
-        move_count=record.move_count + len(started),
+        move_count=_next_move_count(observed) if started else record.move_count,
         planned_moves={
             resource: cluster
             for resource, cluster in planned.items()

@@ -224,7 +224,7 @@ class Observation:
     data_record: ServedData | None = None
     #: That ConfigMap, which also has the record of stray writes.
     record_config_map: KubeObject | None = None
-    #: The records of all API servers in the namespace that used this prefix. Read until the binding has arguments.
+    #: The records of all API servers in the namespace that used this prefix. Not read in steady state.
     prefix_records: tuple[ServedData, ...] = ()
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
@@ -309,11 +309,13 @@ class Observation:
 
     @property
     def placement_record(self) -> ServedData | None:
-        """The record with the latest move on this prefix. That can be the record of another API server."""
+        """The record with the latest move on this prefix. Until the binding is in use, it can be another one's."""
+        if self.served_data is not None and self.binding.status.arguments:
+            return self.served_data
         lineage = cluster_lineage(self.cluster.status) if self.cluster else frozenset[str]()
         own = [self.served_data] if self.served_data else []
         related = [record for record in self.prefix_records if record.is_ancestor_of(lineage)]
-        return max((*own, *related), key=lambda record: record.move_count, default=None)
+        return max((*own, *related), key=lambda record: (record.move_count, len(record.planned_moves)), default=None)
 
     def is_stale(self, pod: Pod) -> bool:
         """Return whether the pod ran before the user accepted other data, and so still caches the old objects."""
