@@ -16,21 +16,24 @@ class Profile:
 
     Attributes:
         histories: Number of random histories that the main state machine generates.
+        product_histories: The same for the whole product. Each of those takes about six seconds.
         steps: Maximum number of actions in one history.
         every_write: Whether a fault sweep visits every write instead of every third one.
         deterministic: Whether every run generates the same histories.
     """
 
     histories: int
+    product_histories: int
     steps: int = 30
     every_write: bool = True
     deterministic: bool = True
 
 
+_SOAK_HISTORIES = int(os.environ.get("MODEL_EXAMPLES", "2000"))
 PROFILES = {
-    "short": Profile(histories=16, every_write=False),
-    "full": Profile(histories=250),
-    "soak": Profile(histories=int(os.environ.get("MODEL_EXAMPLES", "2000")), steps=40, deterministic=False),
+    "short": Profile(histories=16, product_histories=16, every_write=False),
+    "full": Profile(histories=250, product_histories=120),
+    "soak": Profile(histories=_SOAK_HISTORIES, product_histories=_SOAK_HISTORIES, steps=40, deterministic=False),
 }
 PROFILE = PROFILES[os.environ.get("MODEL_PROFILE", "short")]
 

@@ -6,6 +6,6 @@ from model.profiles import PROFILE
 from model.simulator.product.history import run_history
 
 
-@pytest.mark.parametrize("seed", range(PROFILE.histories))
+@pytest.mark.parametrize("seed", range(PROFILE.product_histories))
 def test_history_keeps_the_promises(seed: int) -> None:
     run_history(seed)
