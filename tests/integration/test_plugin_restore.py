@@ -100,10 +100,12 @@ def test_upload_can_meet_the_limits_of_the_namespace(plugin: Plugin, kubectl: Ku
     assert_one_line_error(plugin.try_run(*command, "--dry-run"), "pass --storage-class or --storage-size")
     assert_one_line_error(plugin.try_run(*command, "--storage-size=1Ki"), "too small")
     assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi", "--storage-class=UPPER"), "storageClassName")
+    helpers = {"helpers": {"resources": {"limits": {"cpu": "1"}}}}
+    kubectl.ok("patch", "etcdcluster/a", "--type=merge", "-p", json.dumps({"spec": helpers}))
     assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi"), "set spec.helpers")
     assert kubectl.ok("get", "pods,pvc,etcdrestores", "-o", "name") == ""
 
-    limit(cpu="1")
+    kubectl.ok("patch", "etcdcluster/a", "--type=merge", "-p", json.dumps({"spec": {"helpers": None}}))
     plugin.run(*command, "--storage-size=20Gi", "--storage-class=cheap")
     (claim,) = json.loads(kubectl.ok("get", "pvc", "-o", "json"))["items"]
     assert (claim["spec"]["storageClassName"], claim["spec"]["resources"]["requests"]["storage"]) == ("cheap", "20Gi")
