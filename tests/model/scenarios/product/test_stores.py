@@ -61,6 +61,18 @@ def test_store_is_tested_again_only_after_a_change(world: Simulation) -> None:
     assert store_objects(world) == []
 
 
+def test_hibernation_ends_the_store_test_until_the_cluster_resumes(world: Simulation) -> None:
+    world.bucket.set_state("unreachable")
+    world.user.schedule("a", 2)
+    world.run(5)
+    world.user.edit("EtcdCluster", "a", hibernation="Enabled")
+    world.settle()
+    assert store_objects(world) == []
+    world.user.edit("EtcdCluster", "a", hibernation="Disabled")
+    world.settle()
+    assert "has not passed its test" in world.status(*SCHEDULE)["message"]
+
+
 def test_hanging_store_test_does_not_delay_a_backup(world: Simulation) -> None:
     world.jobs.hang = True
     world.user.schedule("a", 2)

@@ -43,7 +43,7 @@ def plan_store_check(observed: Observation) -> Plan:
     check = observed.store_check
     if check is None:
         return Plan()
-    if observed.schedule.spec.suspend or observed.schedule.status.checked_store == check.task.id:
+    if observed.is_suspended or observed.schedule.status.checked_store == check.task.id:
         return Plan(steps=check.cleanup_steps())
     if isinstance(check.result, Succeeded):
         return Plan()
