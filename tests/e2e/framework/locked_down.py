@@ -21,7 +21,7 @@ from localcluster.versions import PAUSE_IMAGE
 PLATFORM_UID = 1000660000
 REQUIRED_LABELS = {"example.com/team": "storage"}
 TOLERATION = {"key": "example.com/dedicated", "operator": "Exists", "effect": "NoSchedule"}
-#: Resources that satisfy the quota and the LimitRange. The default requests of helper pods are too small.
+#: Resources that satisfy the quota and the LimitRange.
 ALLOWED_RESOURCES = {"requests": {"cpu": "20m", "memory": "48Mi"}, "limits": {"cpu": "1", "memory": "512Mi"}}
 LABEL_ERROR = "the label example.com/team is required"
 UID_ERROR = "runAsUser must be in the range of the namespace"
