@@ -136,7 +136,8 @@ def test_member_on_deleted_node_is_replaced_immediately(etcd: Etcd, local: Local
     etcd.wait(lambda current: reports_unhealthy(current, member), what=f"{member} is reported as unhealthy")
     etcd.cluster.wait_for_one(lambda node: not kube.is_true(node, "Ready"), "nodes", None, victim, timeout=60)
     etcd.cluster.delete("nodes", None, victim)
-    etcd.wait_event("RemovingMember", member, "no longer a node of this Kubernetes cluster", timeout=10)
+    # This takes three reconciles, and each waits 3 s for the member's health check.
+    etcd.wait_event("RemovingMember", member, "no longer a node of this Kubernetes cluster", timeout=30)
     wait_replaced(etcd, member, before)
     check_volume_retained(etcd, volume)
 
