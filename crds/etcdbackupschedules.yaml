@@ -433,6 +433,27 @@ spec:
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
+                continuous:
+                  description: Recording of every revision, which allows a restore to any moment in status.recoveryWindows.
+                  type: object
+                  properties:
+                    enabled:
+                      description: Whether a pod records every revision in the store. A volume store must allow
+                        ReadWriteMany.
+                      type: boolean
+                      default: false
+                    interval:
+                      description: How often new revisions are stored. A disaster can lose the writes of one interval.
+                      type: string
+                      maxLength: 32
+                      x-kubernetes-validations:
+                        - message: must be a duration between 1s and 5m, such as 10s
+                          rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s')
+                            && duration(self) <= duration('5m')
+                      default: 10s
+                  default:
+                    enabled: false
+                    interval: 10s
                 encryption:
                   description: Encrypts new backups. Existing backups keep their recipients. If omitted, backups
                     are not encrypted.
@@ -479,8 +500,10 @@ spec:
                           minLength: 1
                           maxLength: 253
                 verify:
-                  description: How backups are verified. Checksum reads each backup back and compares it. Restore
-                    also runs a test restore.
+                  description: |-
+                    How backups are verified. Checksum reads each backup back and compares it. Restore also runs a test restore.
+
+                    With spec.continuous, Restore also replays the revisions since the previous backup, and compares the result.
                   type: string
                   enum:
                     - Checksum
@@ -507,7 +530,7 @@ spec:
                         ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
-                  description: If true, no new backups start.
+                  description: If true, no new backups start, and no revisions are recorded.
                   type: boolean
                   default: false
                 maxBackupAge:
@@ -748,6 +771,52 @@ spec:
                         description: etcd's cluster ID in hexadecimal.
                         type: string
                         maxLength: 512
+                recoveryWindows:
+                  description: The periods to which spec.continuous allows a restore, oldest first. Only the latest
+                    32 are listed.
+                  type: array
+                  maxItems: 32
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: A period in which every moment can be recovered.
+                    type: object
+                    required:
+                      - clusterID
+                      - start
+                    properties:
+                      clusterID:
+                        description: etcd's cluster ID in hexadecimal. Every restore and quorum recovery changes
+                          it.
+                        type: string
+                        maxLength: 512
+                      start:
+                        description: Earliest time that can be recovered.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      end:
+                        description: Latest time that can be recovered. It is omitted while the window grows.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      afterHibernation:
+                        description: Whether the cluster was hibernated before this window, so that the gap is expected.
+                        type: boolean
+                lastReplayTest:
+                  description: Result of the latest test of the recorded revisions. See spec.verify.
+                  type: object
+                  required:
+                    - backup
+                  properties:
+                    backup:
+                      description: Name of the later backup, with which the result was compared.
+                      type: string
+                      maxLength: 512
+                    error:
+                      description: Why the segments are invalid. It is omitted if the test passed. The backup itself
+                        is not affected.
+                      type: string
+                      maxLength: 4096
                 checkedStore:
                   description: Digest of the store settings that have passed a test of writing, reading and deleting.
                   type: string
@@ -759,7 +828,7 @@ spec:
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the
-                    store has passed its test.'
+                    store has passed its test. With spec.continuous, the latest writes must also be recoverable.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -73,6 +73,17 @@ spec:
                   rule: '[has(self.clusterRef), has(self.newCluster)].exists_one(isSet, isSet)'
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: has(self.clusterRef) == has(oldSelf.clusterRef)
+                - fieldPath: .recoveryTarget
+                  message: 'is immutable: delete this EtcdRestore and create another'
+                  rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
+                - fieldPath: .from.location
+                  message: must specify exactly one of name, snapshot or latest
+                  rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) ||
+                    has(self.from.location.snapshot) || has(self.from.location.latest)
+                - fieldPath: .recoveryTarget
+                  message: cannot be combined with from.location.snapshot or from.location.latest
+                  rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
+                    && !has(self.from.location.latest)'
                 - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To
                     undo the restore, delete the EtcdCluster'
                   rule: '!has(self.newCluster) || !self.rollback'
@@ -168,7 +179,8 @@ spec:
                         - store
                       x-kubernetes-validations:
                         - message: must specify exactly one of name, snapshot or latest
-                          rule: '[has(self.name), has(self.snapshot), has(self.latest)].exists_one(isSet, isSet)'
+                          rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
+                            <= 1'
                         - fieldPath: .latest
                           message: must be true or omitted
                           rule: '!has(self.latest) || self.latest'
@@ -522,6 +534,34 @@ spec:
 
                             The restore fails if the store has backups of several clusters, or if the latest one may lack the data of earlier ones. Safety snapshots are not selected.
                           type: boolean
+                recoveryTarget:
+                  description: |-
+                    Point in time to recover, from the segments of a schedule with spec.continuous. Immutable.
+
+                    With from.scheduleRef or only a store, the restore selects the backup to start from. The result is stored as a further backup, and status.source has the time and the revision that were reached.
+                  type: object
+                  x-kubernetes-validations:
+                    - message: must specify exactly one of time, revision or latest
+                      rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
+                    - fieldPath: .latest
+                      message: must be true or omitted
+                      rule: '!has(self.latest) || self.latest'
+                    - message: 'is immutable: delete this EtcdRestore and create another'
+                      rule: self == oldSelf
+                  properties:
+                    time:
+                      description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    revision:
+                      description: Recover all writes up to and including this etcd revision.
+                      type: integer
+                      minimum: 1
+                      maximum: 4611686018427387904
+                    latest:
+                      description: Set to true to recover all writes that were recorded.
+                      type: boolean
                 decryption:
                   description: Private keys, which an encrypted backup requires. A change has no effect after the
                     phase Staging has begun.

@@ -1672,6 +1672,26 @@ spec:
                 - Forbid
                 - Replace
                 type: string
+              continuous:
+                default:
+                  enabled: false
+                  interval: 10s
+                description: Recording of every revision, which allows a restore to any moment in status.recoveryWindows.
+                properties:
+                  enabled:
+                    default: false
+                    description: Whether a pod records every revision in the store. A volume store must allow ReadWriteMany.
+                    type: boolean
+                  interval:
+                    default: 10s
+                    description: How often new revisions are stored. A disaster can lose the writes of one interval.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration between 1s and 5m, such as 10s
+                      rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s') &&
+                        duration(self) <= duration('5m')
+                type: object
               encryption:
                 description: Encrypts new backups. Existing backups keep their recipients. If omitted, backups are
                   not encrypted.
@@ -2178,7 +2198,7 @@ spec:
                   rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet, isSet)'
               suspend:
                 default: false
-                description: If true, no new backups start.
+                description: If true, no new backups start, and no revisions are recorded.
                 type: boolean
               timeZone:
                 default: UTC
@@ -2189,8 +2209,12 @@ spec:
                 type: string
               verify:
                 default: Checksum
-                description: How backups are verified. Checksum reads each backup back and compares it. Restore
+                description: 'How backups are verified. Checksum reads each backup back and compares it. Restore
                   also runs a test restore.
+
+
+                  With spec.continuous, Restore also replays the revisions since the previous backup, and compares
+                  the result.'
                 enum:
                 - Checksum
                 - Restore
@@ -2218,7 +2242,7 @@ spec:
               conditions:
                 description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                   Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the store
-                  has passed its test.'
+                  has passed its test. With spec.continuous, the latest writes must also be recoverable.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -2328,6 +2352,21 @@ spec:
                 - name
                 - time
                 type: object
+              lastReplayTest:
+                description: Result of the latest test of the recorded revisions. See spec.verify.
+                properties:
+                  backup:
+                    description: Name of the later backup, with which the result was compared.
+                    maxLength: 512
+                    type: string
+                  error:
+                    description: Why the segments are invalid. It is omitted if the test passed. The backup itself
+                      is not affected.
+                    maxLength: 4096
+                    type: string
+                required:
+                - backup
+                type: object
               lastScheduleTime:
                 description: Scheduled time of the most recent backup.
                 format: date-time
@@ -2355,6 +2394,36 @@ spec:
                 - Suspended
                 - Invalid
                 type: string
+              recoveryWindows:
+                description: The periods to which spec.continuous allows a restore, oldest first. Only the latest
+                  32 are listed.
+                items:
+                  description: A period in which every moment can be recovered.
+                  properties:
+                    afterHibernation:
+                      description: Whether the cluster was hibernated before this window, so that the gap is expected.
+                      type: boolean
+                    clusterID:
+                      description: etcd's cluster ID in hexadecimal. Every restore and quorum recovery changes it.
+                      maxLength: 512
+                      type: string
+                    end:
+                      description: Latest time that can be recovered. It is omitted while the window grows.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    start:
+                      description: Earliest time that can be recovered.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                  required:
+                  - clusterID
+                  - start
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               shard:
                 description: The operator shard that manages this object. Omitted for the default shard.
                 properties:
@@ -3483,17 +3552,64 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: must specify exactly one of name or snapshot
-                          rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
+                          rule: '!has(self.name) || !has(self.snapshot)'
+                      scheduleRef:
+                        description: An EtcdBackupSchedule in the same namespace. It requires spec.bootstrap.recoveryTarget.
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: must specify exactly one of location or backupRef
-                      rule: '[has(self.location), has(self.backupRef)].exists_one(isSet, isSet)'
+                    - message: must specify exactly one of location, backupRef or scheduleRef
+                      rule: '[has(self.location), has(self.backupRef), has(self.scheduleRef)].exists_one(isSet,
+                        isSet)'
+                  recoveryTarget:
+                    description: Point in time to recover, from the segments of a schedule with spec.continuous.
+                      Immutable after bootstrap.
+                    properties:
+                      latest:
+                        description: Set to true to recover all writes that were recorded.
+                        type: boolean
+                      revision:
+                        description: Recover all writes up to and including this etcd revision.
+                        maximum: 4611686018427388000
+                        minimum: 1
+                        type: integer
+                      time:
+                        description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: must specify exactly one of time, revision or latest
+                      rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
+                    - fieldPath: .latest
+                      message: must be true or omitted
+                      rule: '!has(self.latest) || self.latest'
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .decryption
                   message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name the
                     backup
                   rule: '!has(self.decryption) || has(self.from)'
+                - fieldPath: .from.location
+                  message: must specify exactly one of name or snapshot
+                  rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.location) || has(self.from.location.name)
+                    || has(self.from.location.snapshot)
+                - fieldPath: .from.scheduleRef
+                  message: requires spec.bootstrap.recoveryTarget. To start from one of the schedule's backups,
+                    use backupRef
+                  rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.scheduleRef)
+                - fieldPath: .recoveryTarget
+                  message: requires spec.bootstrap.from with a schedule, a store, or a backup of a schedule
+                  rule: '!has(self.recoveryTarget) || has(self.from) && (!has(self.from.location) || !has(self.from.location.snapshot))'
               clients:
                 description: 'Applications that each receive a client certificate in a Secret, in this namespace
                   and in others that opt in.
@@ -6139,7 +6255,9 @@ spec:
           message: is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore
           rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))
             == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from)) && (!has(self.spec.bootstrap) ||
-            !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)'
+            !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from && has(self.spec.bootstrap.recoveryTarget)
+            == has(oldSelf.spec.bootstrap.recoveryTarget) && (!has(self.spec.bootstrap.recoveryTarget) || self.spec.bootstrap.recoveryTarget
+            == oldSelf.spec.bootstrap.recoveryTarget))'
     served: true
     storage: true
     subresources:
@@ -7328,7 +7446,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: must specify exactly one of name, snapshot or latest
-                      rule: '[has(self.name), has(self.snapshot), has(self.latest)].exists_one(isSet, isSet)'
+                      rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
+                        <= 1'
                     - fieldPath: .latest
                       message: must be true or omitted
                       rule: '!has(self.latest) || self.latest'
@@ -7387,6 +7506,35 @@ spec:
                 required:
                 - name
                 type: object
+              recoveryTarget:
+                description: 'Point in time to recover, from the segments of a schedule with spec.continuous. Immutable.
+
+
+                  With from.scheduleRef or only a store, the restore selects the backup to start from. The result
+                  is stored as a further backup, and status.source has the time and the revision that were reached.'
+                properties:
+                  latest:
+                    description: Set to true to recover all writes that were recorded.
+                    type: boolean
+                  revision:
+                    description: Recover all writes up to and including this etcd revision.
+                    maximum: 4611686018427388000
+                    minimum: 1
+                    type: integer
+                  time:
+                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: must specify exactly one of time, revision or latest
+                  rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
+                - fieldPath: .latest
+                  message: must be true or omitted
+                  rule: '!has(self.latest) || self.latest'
+                - message: 'is immutable: delete this EtcdRestore and create another'
+                  rule: self == oldSelf
               rollback:
                 default: false
                 description: Set to true to return to the data that the cluster had before this restore.
@@ -7428,6 +7576,17 @@ spec:
               rule: '[has(self.clusterRef), has(self.newCluster)].exists_one(isSet, isSet)'
             - message: 'is immutable: delete this EtcdRestore and create another'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef)
+            - fieldPath: .recoveryTarget
+              message: 'is immutable: delete this EtcdRestore and create another'
+              rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
+            - fieldPath: .from.location
+              message: must specify exactly one of name, snapshot or latest
+              rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) || has(self.from.location.snapshot)
+                || has(self.from.location.latest)
+            - fieldPath: .recoveryTarget
+              message: cannot be combined with from.location.snapshot or from.location.latest
+              rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
+                && !has(self.from.location.latest)'
             - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To undo
                 the restore, delete the EtcdCluster'
               rule: '!has(self.newCluster) || !self.rollback'

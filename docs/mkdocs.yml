@@ -98,6 +98,7 @@ nav:
           - how-to/schedule-backups.md
           - how-to/encrypt-backups.md
           - how-to/restore.md
+          - how-to/point-in-time-recovery.md
           - how-to/roll-back.md
           - how-to/restore-new-cluster.md
           - how-to/import-snapshot.md

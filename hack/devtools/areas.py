@@ -6,7 +6,7 @@ from pathlib import Path
 KEYWORDS = {
     "api": ("api", "bad_input", "spec", "deploy", "chart"),
     "auth": ("auth",),
-    "backup": ("backup", "backups", "encryption", "schedule", "snapshot", "save", "stream"),
+    "backup": ("backup", "backups", "continuous", "encryption", "schedule", "snapshot", "save", "stream"),
     "binding": ("binding", "bindings", "kubeadm", "apiserver", "api_server"),
     "cli": ("plugin",),
     "docs": ("docs",),

@@ -82,6 +82,7 @@ def create_controllers(
         events=events,
         settings=settings,
         on_object=metrics.record_object,
+        on_recorder_lag=metrics.record_recorder_lag,
         clock=SYSTEM_CLOCK.following(lambda: kube.server_time),
     )
     controllers = (

@@ -1,6 +1,7 @@
 """The command line. Each command imports its implementation when it runs, so that help and completion start quickly."""
 
 import re
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -182,7 +183,7 @@ def backups(
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
-    """List backups, with the newest last.
+    """List backups, with the newest last, and the periods that continuous backup can recover.
 
     The backups of a deleted cluster are also listed.
 
@@ -216,6 +217,13 @@ def restore(
             "Fail if it may lack the data of earlier backups.",
         ),
     ] = False,
+    to: Annotated[
+        str | None,
+        Option(
+            metavar="TARGET", help='Recover a time such as 2026-01-31T14:02:00Z or "15m ago", a revision, or latest.'
+        ),
+    ] = None,
+    schedule: Annotated[str | None, Option(help="With --to, the EtcdBackupSchedule. Default: the only one.")] = None,
     store: StoreFile = None,
     file: Annotated[
         Path | None,
@@ -250,11 +258,13 @@ def restore(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Replace the data of a cluster with a backup or a snapshot file.
+    """Replace the data of a cluster with a backup, a point in time or a snapshot file.
 
     Writes made after the backup are lost. The command shows the loss and asks for confirmation.
 
     With --store, --from and --latest select a backup in that store, which needs no EtcdBackup.
+
+    --to needs a schedule with continuous backup, or its --store. --from then names the backup to start from.
 
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
@@ -263,13 +273,21 @@ def restore(
     """
     from etcd_operator.api.units import Quantity
     from kubectl_etcd.commands.backups import restore_backup, roll_back
+    from kubectl_etcd.commands.point_in_time import restore_to_target
     from kubectl_etcd.commands.store import restore_stored_backup
     from kubectl_etcd.commands.upload import restore_file
+    from kubectl_etcd.model.recovery_windows import parse_target
 
-    if sum(map(bool, (backup, latest, file, rollback))) != 1:
-        raise BadParameter("Specify exactly one of --from, --latest, --from-file and --rollback.")
+    if sum(map(bool, (backup or to, latest, file, rollback))) != 1:
+        raise BadParameter("Specify exactly one of --from, --latest, --to, --from-file and --rollback.")
+    if schedule and (not to or store or backup):
+        raise BadParameter("--schedule requires --to, without --store or --from.")
+    try:
+        target = parse_target(to, datetime.now(UTC)) if to else None
+    except ValueError as error:
+        raise BadParameter(str(error)) from None
     if store and (file or rollback):
-        raise BadParameter("--store requires --from or --latest.")
+        raise BadParameter("--store requires --from, --latest or --to.")
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
     if not file and (storage_class is not None or storage_size is not None):
@@ -283,6 +301,19 @@ def restore(
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(ctx.obj, name, options, restore_name=restore_name)
+    elif target:
+        restore_to_target(
+            ctx.obj,
+            name,
+            options,
+            target=target,
+            schedule_name=schedule,
+            file=store,
+            base=backup,
+            restore_name=restore_name,
+            safety_snapshot=safety_snapshot,
+            identity_secret=identity_secret,
+        )
     elif store:
         restore_stored_backup(
             ctx.obj,

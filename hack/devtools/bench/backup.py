@@ -89,7 +89,7 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
     cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
     endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()
     asyncio.run(write_objects(list(endpoints.values()), mib))
-    with tempfile.TemporaryDirectory() as folder, _s3(cluster, Path(folder) / "s3") as store:
+    with tempfile.TemporaryDirectory() as folder, s3_store(cluster, Path(folder) / "s3") as (_, store):
         snapshot = Path(folder) / "snapshot.db"
         with PutLatencyProbe(endpoints=list(endpoints.values())) as puts:
             time.sleep(LEAD_IN_SECONDS)
@@ -190,8 +190,8 @@ def _pod(namespace: str, number: int) -> bytes:
 
 
 @contextmanager
-def _s3(cluster: kube.Cluster, folder: Path) -> Iterator[kube.Manifest]:
-    """Run a local S3 server, and yield the `spec.store` of an EtcdBackup that uses it."""
+def s3_store(cluster: kube.Cluster, folder: Path) -> Iterator[tuple[S3Server, kube.Manifest]]:
+    """Run a local S3 server. Yield it with the `spec.store` of an EtcdBackup that uses it."""
     server = S3Server(folder, address=str(HOST))
     server.bucket(BUCKET)
     server.start()
@@ -200,7 +200,7 @@ def _s3(cluster: kube.Cluster, folder: Path) -> Iterator[kube.Manifest]:
         cluster.apply(secret, namespace=NAMESPACE)
     refs = {"credentialsRef": {"name": "s3"}, "caRef": {"name": "s3-ca"}}
     try:
-        yield {"s3": {"bucket": BUCKET, "endpoint": server.url, **refs}}
+        yield server, {"s3": {"bucket": BUCKET, "endpoint": server.url, **refs}}
     finally:
         server.stop()
 

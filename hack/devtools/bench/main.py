@@ -23,6 +23,7 @@ from devtools.bench import defrag as bench_defrag
 from devtools.bench import faults as bench_faults
 from devtools.bench import lifecycle as bench_lifecycle
 from devtools.bench import migrate as bench_migrate
+from devtools.bench import pitr as bench_pitr
 from devtools.bench import proxy as bench_proxy
 from devtools.bench import steady_state
 from devtools.bench.baseline import (
@@ -203,6 +204,13 @@ def run_backup(options: argparse.Namespace) -> None:
     print_report(report, options)
 
 
+def run_pitr(options: argparse.Namespace) -> None:
+    """Benchmark continuous backup and point-in-time recovery."""
+    with bench_namespace(open_cluster(options)) as cluster:
+        report = asdict(bench_pitr.measure(cluster, targets=options.targets))
+    print_report(report, options)
+
+
 def run_defrag(options: argparse.Namespace) -> None:
     """Benchmark the write gap during a defragmentation, with and without the proxies."""
     with bench_namespace(open_cluster(options)) as cluster:
@@ -362,6 +370,9 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     backup_parser = commands.add_parser("backup", parents=[common], help="measure backup and restore times")
     backup_parser.add_argument("--mib", type=int, default=1024, help="data size in MiB (default: %(default)s)")
     backup_parser.set_defaults(run=run_backup)
+    pitr_parser = commands.add_parser("pitr", parents=[common], help="measure continuous backup and its replay")
+    pitr_parser.add_argument("--targets", type=at_least(1), default=20, help="revisions to compare (default: 20)")
+    pitr_parser.set_defaults(run=run_pitr)
     defrag_parser = commands.add_parser("defrag", parents=[common], help="measure the write gap of a defragmentation")
     defrag_parser.add_argument("--mib", type=at_least(1), default=256, help="data size in MiB (default: %(default)s)")
     defrag_parser.add_argument("--rounds", type=at_least(1), default=3, help="number of rounds (default: %(default)s)")

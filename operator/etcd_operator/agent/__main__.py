@@ -37,7 +37,7 @@ def _build_parser() -> argparse.ArgumentParser:
     add("relay", "restore.relay:main", "Serve a backup from a volume to the pods that restore it.")
 
     add("find-latest", "backup.catalog:latest_main", "Find the latest backup in a store.")
-    listing = add("list", "backup.catalog:list_main", "Print the backups in a store.")
+    listing = add("list", "continuous.catalog:main", "Print the backups and the recovery windows in a store.")
     listing.add_argument("--verify", action="store_true", help="Download each backup, and verify its checksums.")
     check = add("check-store", "backup.check:main", "Write, read and delete a small file in a store.")
     check.add_argument("--needs-deletion", action="store_true", help="Fail if the store refuses the deletion.")
@@ -51,6 +51,15 @@ def _build_parser() -> argparse.ArgumentParser:
     fetch.add_argument("path", type=Path, help="Destination of the snapshot.")
     compare = add("compare", "backup.compare:main", "Compare a test restore with the backup's manifest.")
     compare.add_argument("certificate", type=Path, help="Directory with the client certificate.")
+
+    add("record", "continuous.recorder:main", "Store every revision of an etcd cluster in segments.")
+    add("prune", "continuous.prune:main", "Delete a backup and the segments that only it needs.")
+    for command in (
+        add("replay-fetch", "continuous.prepare:main", "Download the base and the segments for a replay."),
+        add("replay-leases", "continuous.leases:main", "Keep the leases of a replay's etcd alive."),
+        add("replay", "continuous.replay:main", "Apply segments to a temporary etcd, and store the result."),
+    ):
+        command.add_argument("folder", type=Path, help="Directory that the containers of the replay share.")
 
     download = add("stage-fetch", "restore.stage:download_snapshot", "Download a backup to a member's volume.")
     copy = add("stage-copy", "restore.stage:prepare_copy", "Prepare to copy an existing data directory.")

@@ -18,6 +18,7 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
+from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
@@ -91,6 +92,19 @@ class EtcdRestoreSpec(ApiModel):
     rules: ClassVar[tuple[Rule, ...]] = (
         exactly_one_of("clusterRef", "newCluster"),
         Rule("has(self.clusterRef) == has(oldSelf.clusterRef)", _IMMUTABLE.message),
+        Rule("has(self.recoveryTarget) == has(oldSelf.recoveryTarget)", _IMMUTABLE.message, ".recoveryTarget"),
+        Rule(
+            "has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name)"
+            " || has(self.from.location.snapshot) || has(self.from.location.latest)",
+            "must specify exactly one of name, snapshot or latest",
+            field_path=".from.location",
+        ),
+        Rule(
+            "!has(self.recoveryTarget) || !has(self.from.location)"
+            " || !has(self.from.location.snapshot) && !has(self.from.location.latest)",
+            "cannot be combined with from.location.snapshot or from.location.latest",
+            field_path=".recoveryTarget",
+        ),
         Rule(
             "!has(self.newCluster) || !self.rollback",
             "rollback must be false if newCluster is set: a new cluster has no previous data. To undo the restore, "
@@ -107,6 +121,12 @@ class EtcdRestoreSpec(ApiModel):
     """EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore does not delete it."""
     from_: Annotated[RestoreFrom, Field(alias="from")]
     """Backup to restore. Exactly one field must be set. Immutable."""
+    recovery_target: Annotated[RecoveryTarget, _IMMUTABLE] | None = None
+    """Point in time to recover, from the segments of a schedule with spec.continuous. Immutable.
+
+    With from.scheduleRef or only a store, the restore selects the backup to start from. The result is stored as a
+    further backup, and status.source has the time and the revision that were reached.
+    """
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
@@ -268,6 +288,8 @@ class EtcdRestore(CustomResource):
         if source.location:
             # A snapshot's other fields are left out, so that adding a digest does not repeat the restore.
             names.append(source.location.stored_name)
+        if target := self.spec.recovery_target:
+            names.append(target.model_dump_json(exclude_none=True))
         return f"{self.metadata.name}-{hashlib.sha256('/'.join(names).encode()).hexdigest()[:8]}"
 
     @property

@@ -18,6 +18,7 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
+from etcd_operator.api.continuous import Continuous, RecoveryWindow, ReplayTest
 from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
@@ -30,6 +31,8 @@ from etcd_operator.api.units import Duration, Quantity
 SCHEDULE_LABEL = "externaletcd.io/schedule"
 #: The name is used as a label value and, with a timestamp appended, as the name of EtcdBackups and their Jobs.
 MAX_SCHEDULE_NAME_LENGTH = 42
+
+MAX_RECOVERY_WINDOWS = 32
 
 _ScheduleDuration = Annotated[Duration, min_duration("1m", "90m or 336h")]
 
@@ -72,10 +75,15 @@ class EtcdBackupScheduleSpec(ApiModel):
     """IANA name of the time zone for the schedule, such as Europe/Berlin."""
     store: Store
     """Storage for the backups. A new or changed store is tested at once."""
+    continuous: Continuous = Field(default_factory=Continuous)
+    """Recording of every revision, which allows a restore to any moment in status.recoveryWindows."""
     encryption: Encryption | None = None
     """Encrypts new backups. Existing backups keep their recipients. If omitted, backups are not encrypted."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
-    """How backups are verified. Checksum reads each backup back and compares it. Restore also runs a test restore."""
+    """How backups are verified. Checksum reads each backup back and compares it. Restore also runs a test restore.
+
+    With spec.continuous, Restore also replays the revisions since the previous backup, and compares the result.
+    """
     concurrency_policy: Literal["Allow", "Forbid", "Replace"] = "Forbid"
     """What to do if the previous backup is still running. Forbid waits for it. Allow runs both. Replace cancels it,
     unless that backup has itself replaced an earlier one and is making progress. This lets slow backups finish.
@@ -85,7 +93,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     starting_deadline: _ScheduleDuration | None = None
     """Maximum delay after the scheduled time before a run is skipped. If omitted, there is no deadline."""
     suspend: bool = False
-    """If true, no new backups start."""
+    """If true, no new backups start, and no revisions are recorded."""
     max_backup_age: _ScheduleDuration | None = None
     """Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
@@ -148,13 +156,20 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """Earlier backups whose data lastBackup may lack, for example because most keys were deleted. The best one or two
     are listed for each etcd cluster ID. While this is set, no backup expires, and restores by scheduleRef fail.
     """
+    recovery_windows: (
+        Annotated[tuple[RecoveryWindow, ...], Truncated(MAX_RECOVERY_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
+    ) = None
+    """The periods to which spec.continuous allows a restore, oldest first. Only the latest 32 are listed."""
+    last_replay_test: ReplayTest | None = None
+    """Result of the latest test of the recorded revisions. See spec.verify."""
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
     conditions: Conditions = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
-    problem needs attention. Ready: the phase is Suspended, or it is Active and the store has passed its test.
+    problem needs attention. Ready: the phase is Suspended, or it is Active and the store has passed its test. With
+    spec.continuous, the latest writes must also be recoverable.
     """
 
 

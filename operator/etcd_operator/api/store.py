@@ -216,11 +216,32 @@ class BackupLocation(ApiModel):
         return self.snapshot.path if self.snapshot else self.name or ""
 
 
-class RestoreLocation(BackupLocation):
-    """Location of a stored backup, or a store from which to restore the latest backup."""
+class SourceLocation(BackupLocation):
+    """Location of a stored backup. With recoveryTarget, the store is sufficient."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
-        exactly_one_of("name", "snapshot", "latest"),
+        Rule("!has(self.name) || !has(self.snapshot)", "must specify exactly one of name or snapshot"),
+    )
+
+    @model_validator(mode="after")
+    def _check_name_or_snapshot(self) -> Self:
+        if self.name is not None and self.snapshot is not None:
+            raise ValueError("must specify exactly one of name or snapshot")
+        return self
+
+    def of_one_backup(self) -> BackupLocation:
+        """Return the location, which must have a name or a snapshot, without further fields."""
+        return BackupLocation(store=self.store, name=self.name, snapshot=self.snapshot)
+
+
+class RestoreLocation(SourceLocation):
+    """Location of a stored backup, or a store in which the restore selects the backup."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size() <= 1",
+            "must specify exactly one of name, snapshot or latest",
+        ),
         Rule("!has(self.latest) || self.latest", "must be true or omitted", field_path=".latest"),
     )
 
@@ -230,13 +251,3 @@ class RestoreLocation(BackupLocation):
     The restore fails if the store has backups of several clusters, or if the latest one may lack the data of earlier
     ones. Safety snapshots are not selected.
     """
-
-    @model_validator(mode="after")
-    def _check_name_or_snapshot(self) -> Self:
-        if [self.name is not None, self.snapshot is not None, bool(self.latest)].count(True) != 1:
-            raise ValueError("must specify exactly one of name, snapshot or latest")
-        return self
-
-    def of_one_backup(self) -> BackupLocation:
-        """Return the location without the field latest, which must not be set."""
-        return BackupLocation(store=self.store, name=self.name, snapshot=self.snapshot)

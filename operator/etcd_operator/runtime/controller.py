@@ -137,6 +137,8 @@ class Context:
     #: Updates the metrics. It receives each object with its latest computed status, even if that status is not written
     #: to the API server. It receives None after the object's deletion.
     on_object: Callable[[Key, Manifest | None], None]
+    #: Updates the metric of a schedule's recorder. It receives the EtcdCluster's name, and seconds or None.
+    on_recorder_lag: Callable[[Key, str, float | None], None] = lambda key, cluster, seconds: None
     prober: Prober = field(default_factory=Prober)
     clock: Clock = SYSTEM_CLOCK
     #: Returns a new ID of ten hexadecimal digits.

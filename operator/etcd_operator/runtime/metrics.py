@@ -100,6 +100,10 @@ class Metrics:
         """Record the latest state of an object of any kind. None removes the series of a deleted object."""
         self._objects.set(key, manifest)
 
+    def record_recorder_lag(self, key: Key, cluster: str, seconds: float | None) -> None:
+        """Record the lag of a schedule's recorder. None removes the series."""
+        self._objects.set_recorder_lag(key, cluster, seconds)
+
     def watch_queue(self, kinds: Iterable[str], depth: Callable[[], Mapping[str, int]]) -> None:
         """Register a callback that provides the queue depth on each scrape."""
         gauge = prometheus.Gauge(

@@ -1,13 +1,14 @@
 """Gauges that are derived from the operator's custom resources.
 
-The objects are the only source, so a new leader exports the same values as its predecessor. The label names avoid
-`namespace` and `cluster`, which Prometheus installations add to every series.
+The objects are the only source, apart from the lag of recorders, so a new leader exports the same values as its
+predecessor. The label names avoid `namespace` and `cluster`, which Prometheus installations add to every series.
 """
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import pairwise
 from typing import NamedTuple
 
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -88,6 +89,18 @@ RETENTION_PAUSED = Gauge(
     "1 if the schedule's latest backup may lack the data of earlier ones, so that none expires, otherwise 0.",
     BACKUP_TOO_OLD.labels,
 )
+RECORDER_LAG = Gauge(
+    "recorder_lag_seconds",
+    "Age of the oldest write that the schedule's store may lack. Absent unless the schedule should be recording.",
+    BACKUP_TOO_OLD.labels,
+)
+LAST_GAP = Gauge(
+    "recorder_last_gap_timestamp_seconds",
+    "Unix time of the end of the latest period between two recovery windows with the same etcd cluster ID. A "
+    "hibernation does not count.",
+    BACKUP_TOO_OLD.labels,
+)
+LAST_GAP_DURATION = Gauge("recorder_last_gap_seconds", "Length of that period.", BACKUP_TOO_OLD.labels)
 BINDING_CONDITION = Gauge(
     "binding_condition",
     "1 for the current status and reason of each condition of the ApiServerBinding. If the EtcdCluster does not "
@@ -119,6 +132,9 @@ GAUGES = (
     LAST_BACKUP,
     BACKUP_TOO_OLD,
     RETENTION_PAUSED,
+    RECORDER_LAG,
+    LAST_GAP,
+    LAST_GAP_DURATION,
     BINDING_CONDITION,
     MIGRATION_CONDITION,
     MIGRATION_DOWNTIME_START,
@@ -138,20 +154,27 @@ class ObjectCollector(Collector):
 
     def __init__(self) -> None:
         self._samples: dict[Key, tuple[Sample, ...]] = {}
+        self._lags: dict[Key, tuple[Sample, ...]] = {}
 
     def set(self, key: Key, manifest: Manifest | None) -> None:
         """Replace the samples of an object. None removes them."""
         if manifest is None:
             self._samples.pop(key, None)
+            self._lags.pop(key, None)
         else:
             self._samples[key] = tuple(_object_samples(key, manifest))
 
+    def set_recorder_lag(self, key: Key, cluster: str, seconds: float | None) -> None:
+        labels = (key.namespace, cluster, key.name)
+        self._lags[key] = () if seconds is None else (Sample(RECORDER_LAG, labels, seconds),)
+
     def clear(self) -> None:
         self._samples.clear()
+        self._lags.clear()
 
     def collect(self) -> Iterable[Metric]:
         series: defaultdict[tuple[Gauge, tuple[str, ...]], list[float]] = defaultdict(list)
-        for samples in self._samples.values():
+        for samples in (*self._samples.values(), *self._lags.values()):
             for sample in samples:
                 series[sample.gauge, sample.labels].append(sample.value)
         families = {
@@ -217,6 +240,11 @@ def _schedule_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sam
         is_too_old = up_to_date["status"] == "False" or is_stopped
         yield Sample(BACKUP_TOO_OLD, labels, is_too_old)
         yield Sample(RETENTION_PAUSED, labels, bool(status.get("heldBackups")))
+    for earlier, later in reversed(list(pairwise(status.get("recoveryWindows", ())))):
+        if earlier["clusterID"] == later["clusterID"] and "end" in earlier and not later.get("afterHibernation"):
+            yield Sample(LAST_GAP, labels, _unix_time(later["start"]))
+            yield Sample(LAST_GAP_DURATION, labels, _unix_time(later["start"]) - _unix_time(earlier["end"]))
+            break
 
 
 def _migration_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:

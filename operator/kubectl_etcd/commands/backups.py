@@ -13,7 +13,7 @@ from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
-from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import read_store
@@ -30,6 +30,7 @@ from kubectl_etcd.model.backups import (
     taken_at,
 )
 from kubectl_etcd.model.members import is_hibernated
+from kubectl_etcd.model.recovery_windows import Windows, windows_view
 
 
 def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, output: Output | None) -> None:
@@ -48,6 +49,23 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
         print(terminal.render(backup_table(backups, datetime.now(UTC), all_namespaces=all_namespaces)))
     else:
         terminal.note("No backups were found.")
+    if not output and not all_namespaces:
+        print_windows(_recovery_windows(kubectl, name))
+
+
+def _recovery_windows(kubectl: Kubectl, cluster: str | None) -> Windows:
+    try:
+        schedules = objects.list_all(kubectl, EtcdBackupSchedule)
+    except KubectlError as error:
+        terminal.note(f"The recovery windows are unknown: {error}")
+        return {}
+    related = (schedule for schedule in schedules if cluster in (None, schedule.spec.cluster_ref.name))
+    return {item.metadata.name: windows for item in related if (windows := item.status.recovery_windows)}
+
+
+def print_windows(windows: Windows) -> None:
+    for schedule, own_windows in windows.items():
+        print(f"\n{terminal.render(windows_view(schedule, own_windows, datetime.now(UTC)))}")
 
 
 def create_backup(

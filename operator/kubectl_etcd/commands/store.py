@@ -29,13 +29,19 @@ from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
-from kubectl_etcd.commands.backups import check_no_unfinished_restore, get_restorable_cluster, request_manifest
+from kubectl_etcd.commands.backups import (
+    check_no_unfinished_restore,
+    get_restorable_cluster,
+    print_windows,
+    request_manifest,
+)
 from kubectl_etcd.commands.temporary import create_temporary, wait_until_started
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import read_store
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
 from kubectl_etcd.model.backups import restore_timeout
+from kubectl_etcd.model.recovery_windows import Windows, parse_windows
 from kubectl_etcd.model.stored_backups import choose_stored_backup, parse_listing, stored_backup_table
 
 #: Ends a pod that hangs, or whose plugin was killed.
@@ -53,11 +59,14 @@ def list_stored_backups(
     store = read_store(file)
     cluster = objects.get(kubectl, EtcdCluster, name) if name else None
     agent = AgentStatus(image=image) if image else find_agent(kubectl)
-    backups = _read_catalog(kubectl, store, cluster, agent, verify=verify)
+    backups, windows = read_catalog(kubectl, store, cluster, agent, verify=verify)
     if output:
-        print(terminal.serialize({"items": [json.loads(backup.to_json()) for backup in backups]}, output))
+        items = [json.loads(backup.to_json()) for backup in backups]
+        periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
+        print(terminal.serialize({"items": items, "recoveryWindows": periods}, output))
     elif backups:
         print(terminal.render(stored_backup_table(backups, datetime.now(UTC), is_verified=verify)))
+        print_windows(windows)
     else:
         hint = "" if store_url(store).endswith("/") else " (if the prefix is a folder, end it with a slash)"
         terminal.note(f"No backups were found in {store_url(store)}{hint}")
@@ -81,7 +90,7 @@ def restore_stored_backup(
     cluster = get_restorable_cluster(kubectl, name)
     check_no_unfinished_restore(kubectl, name)
     agent = cluster.status.agent or find_agent(kubectl)
-    backup = choose_stored_backup(_read_catalog(kubectl, store, cluster, agent, verify=False), source)
+    backup = choose_stored_backup(read_catalog(kubectl, store, cluster, agent, verify=False)[0], source)
     if backup.recipients and not identity_secret:
         raise CommandError(f"Backup {backup.name} is encrypted. Pass --identity-secret with the name of its Secret.")
     effects = consequences.of_stored_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
@@ -95,10 +104,10 @@ def restore_stored_backup(
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 
-def _read_catalog(
+def read_catalog(
     kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: AgentStatus, *, verify: bool
-) -> list[StoredBackup]:
-    """Return the backups in the store, oldest first. Raises `CommandError`."""
+) -> tuple[list[StoredBackup], Windows]:
+    """Return the backups and the recovery windows in the store, oldest first. Raises `CommandError`."""
     spec = cluster.spec if cluster else EtcdClusterSpec()
     task = StoreTask(
         name=f"etcd-backups-{secrets.token_hex(3)}",
@@ -117,10 +126,11 @@ def _read_catalog(
         create_temporary(cleanup, kubectl, _of_plugin(pod))
         wait_until_started(kubectl, task.name, STORE_CONTAINER, outcome="The store was not read")
         count = _wait_for_count(kubectl, task.name)
-        backups = parse_listing(kubectl.run("logs", task.name, f"--container={STORE_CONTAINER}"))
+        log = kubectl.run("logs", task.name, f"--container={STORE_CONTAINER}")
+    backups = parse_listing(log)
     if len(backups) != count:
         raise CommandError(f"The pod's log has only {len(backups)} of {count} backups. The kubelet has rotated it.")
-    return backups
+    return backups, parse_windows(log)
 
 
 def _of_plugin(manifest: Manifest) -> Manifest:

@@ -101,17 +101,17 @@ def choose_encryption(
         return None
     if verify != "Restore":
         return {"recipients": list(recipients)}
-    return {"recipients": list(recipients), "identityRef": _identity_reference(inherited, identity_secret)}
+    return {"recipients": list(recipients), "identityRef": identity_reference(inherited, identity_secret)}
 
 
 def choose_decryption(backup: EtcdBackup, identity_secret: str | None) -> Manifest | None:
     """Return spec.decryption for a restore. Raises `CommandError` if an encrypted backup's key Secret is unknown."""
     if backup.spec.encryption is None and not identity_secret:
         return None
-    return {"identityRef": _identity_reference(backup.spec.encryption, identity_secret)}
+    return {"identityRef": identity_reference(backup.spec.encryption, identity_secret)}
 
 
-def _identity_reference(encryption: Encryption | None, identity_secret: str | None) -> Manifest:
+def identity_reference(encryption: Encryption | None, identity_secret: str | None) -> Manifest:
     if identity_secret:
         return {"name": identity_secret}
     if encryption and encryption.identity_ref:

@@ -8,6 +8,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
+from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
@@ -64,6 +65,21 @@ def of_stored_restore(
     if backup.corrupt or not backup.confirmed:
         lines.append(_BACKUP_WARNINGS["Corrupt" if backup.corrupt else "WithoutQuorum"])
     return lines
+
+
+def of_point_in_time(target: RecoveryTarget, now: datetime, *, safety_snapshot: bool) -> list[str]:
+    loss = "Writes that were not recorded are lost."
+    if target.time:
+        loss = f"All writes after {moment(target.time, now)} are lost."
+    elif target.revision:
+        loss = f"All writes after revision {target.revision} are lost."
+    return [
+        "All data is replaced with a backup and the revisions that were recorded after it.",
+        loss,
+        "Users and roles that you manage yourself return to their state in that backup.",
+        _OUTAGE,
+        _safety_snapshot(safety_snapshot),
+    ]
 
 
 def of_file_restore(

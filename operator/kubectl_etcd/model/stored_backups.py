@@ -77,6 +77,7 @@ def _notes(backup: StoredBackup, latest: BackupManifest | Failed, *, is_verified
         "Latest": manifest is latest,
         "Verified": is_verified,
         "SafetySnapshot": manifest.safety_snapshot,
+        "Replayed": bool(manifest.replayed_from),
         "Corrupt": manifest.corrupt,
         "WithoutQuorum": not manifest.confirmed,
     }

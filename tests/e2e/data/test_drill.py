@@ -1,4 +1,4 @@
-"""Disaster recovery drills for a hosted control plane: restoring a deleted namespace, and quorum recovery.
+"""Disaster recovery drills for a hosted control plane: quorum recovery, and restoring a deleted namespace.
 
 The quorum recovery runs first. After a restore, the revision would be bumped already.
 """
@@ -8,22 +8,36 @@ import json
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import requests
 
+from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
-from e2e.framework.backups import apply_backup, apply_s3_secrets, restore, s3_store, wait_backup_state
+from e2e.framework.backups import (
+    apply_backup,
+    apply_s3_secrets,
+    restore,
+    s3_store,
+    store_of,
+    wait_backup_state,
+    wait_restore_state,
+)
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
 from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
+from etcd_operator.api.base import API_VERSION
+from etcd_operator.core.kube.timestamps import timestamp
 
 pytestmark = [pytest.mark.slow, pytest.mark.journey, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 SHOP = "/api/v1/namespaces/shop"
 CONFIG_MAPS = f"{SHOP}/configmaps"
+LOAD = "/api/v1/namespaces/default/configmaps"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/shop/deployments"
 # kube-apiserver has an etcd client for each resource. After an outage, each client waits for its own gRPC backoff,
 # which can be nearly as long as the outage. A request waits for the client of its resource.
@@ -196,3 +210,62 @@ def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd,
         send_request(hosted, "POST", DEPLOYMENTS, **deployment(last))
         wait_for_controllers(hosted, last)
         assert restart_counts(hosted) == before, "an API server had to be restarted"
+
+
+@contextmanager
+def create_config_maps(hosted: HostedApiServer) -> Iterator[dict[str, datetime]]:
+    """Create a ConfigMap in the namespace default five times a second. Yield when each was acknowledged."""
+    client = HostedApiServer(cluster=hosted.cluster.clone(), namespace=hosted.namespace, token=hosted.token)
+    acknowledged: dict[str, datetime] = {}
+    stop = threading.Event()
+
+    def create() -> None:
+        while not stop.wait(0.2):
+            created = send_request(client, "POST", LOAD, metadata={"generateName": "load-"})
+            acknowledged[created["metadata"]["name"]] = datetime.now(UTC)
+
+    with ThreadPoolExecutor(1) as thread:
+        result = thread.submit(create)
+        try:
+            yield acknowledged
+        finally:
+            stop.set()
+        result.result()
+
+
+def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd: Etcd, s3: S3Server) -> None:
+    apply_s3_secrets(etcd, s3)
+    store, plugin = store_of(etcd, s3), Plugin(etcd.cluster.kubeconfig, etcd.namespace)
+    spec = {"clusterRef": {"name": "a"}, "schedule": "@yearly", "store": store, "continuous": {"enabled": True}}
+    metadata = {"name": "a", "namespace": etcd.namespace}
+    etcd.cluster.apply({"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": metadata, "spec": spec})
+    etcd.cluster.kubectl("wait", "-n", etcd.namespace, "etcdbackupschedule/a", "--for=condition=Ready", "--timeout=2m")
+    with run_informer(hosted) as informer:
+        informer.wait(lambda names: len(names) >= 20, timeout=30)
+        with create_config_maps(hosted) as acknowledged:
+            send_request(hosted, "POST", CONFIG_MAPS, metadata={"name": "after-the-base"})
+            informer.wait(lambda names: "after-the-base" in names, timeout=30)
+            everything = set(informer.names)
+            time.sleep(7)
+            target = (datetime.now(UTC) - timedelta(seconds=5)).replace(microsecond=0)
+            send_request(hosted, "DELETE", SHOP)
+            informer.wait(lambda names: not names, timeout=60)
+        assert "Recoverable" in plugin.run("backups", "a")
+
+        plugin.run("restore", "a", "--to", timestamp(target), "--name=undo", "--yes", "--wait")
+        informer.wait(lambda names: names == everything, timeout=60)
+    restored = {item["metadata"]["name"] for item in send_request(hosted, "GET", LOAD)["items"]} & acknowledged.keys()
+    margin = timedelta(seconds=1)
+    assert {name for name, at in acknowledged.items() if at < target - margin} <= restored
+    assert restored <= {name for name, at in acknowledged.items() if at < target + margin} < acknowledged.keys()
+    source = wait_restore_state(etcd, "undo", "Completed")["source"]
+
+    with fresh_namespace(etcd.cluster) as namespace:
+        new = replace(etcd, namespace=namespace)
+        apply_s3_secrets(new, s3)
+        fields = {"from": {"location": {"store": store}}, "recoveryTarget": {"time": timestamp(target)}}
+        restore(new, "back", newCluster={"name": new.name, "spec": {"members": 1}}, **fields)
+        result = wait_restore_state(new, "back", "Completed")["source"]
+        assert (result["revision"], result["keys"]) == (source["revision"], source["keys"])
+        keys = Plugin(etcd.cluster.kubeconfig, namespace).run("ctl", "a", "--", "get", "/", "--prefix", "--keys-only")
+        assert "/configmaps/shop/after-the-base" in keys

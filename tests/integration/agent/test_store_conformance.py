@@ -23,6 +23,7 @@ from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundEr
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 from integration import azurite
 from integration.etcd_processes import free_ports
@@ -172,6 +173,19 @@ async def test_large_backup_is_saved_listed_verified_and_deleted(store: BackupSt
     for _ in range(2):
         assert await remove(store, "nightly", backup=saved["backup"]) == {"deleted": True, "freed": True}
     assert await store.list() == {}
+
+
+async def test_segments_are_scanned_apart_from_the_backups(store: BackupStore) -> None:
+    async def scan(folder: str) -> list[str]:
+        return sorted([name async for page in store.scan(folder) for name in page])
+
+    folder = segment_folder("auto")
+    assert await scan(folder) == []
+    for name in (f"{folder}/a", f"{folder}/b", f"{segment_folder('auto-2')}/c", "backup.json"):
+        await store.put(name, b"")
+    assert (await scan(folder), (await store.list()).keys()) == (["a", "b"], {"backup.json"})
+    await store.delete(f"{folder}/a")
+    assert await scan(folder) == ["b"]
 
 
 async def test_create_does_not_overwrite(store: BackupStore) -> None:

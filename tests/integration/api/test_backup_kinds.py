@@ -69,6 +69,24 @@ CRON_MESSAGE = "must be a cron expression of five fields"
         ),
         (schedule(retention={"maxAge": "14d"}), "spec.retention.maxAge", "such as 90m or 336h"),
         (schedule(retention={"keepLast": 0}), "spec.retention.keepLast", "greater than or equal to 1"),
+        *(
+            (schedule(continuous={"interval": interval}), "spec.continuous.interval", "between 1s and 5m")
+            for interval in ("500ms", "6m", "1d")
+        ),
+        *(
+            (restore(recoveryTarget=target), "spec.recoveryTarget", "exactly one of time, revision or latest")
+            for target in ({}, {"revision": 7, "latest": True})
+        ),
+        (restore(recoveryTarget={"latest": False}), "spec.recoveryTarget.latest", "must be true or omitted"),
+        (restore(recoveryTarget={"time": "15m ago"}), "spec.recoveryTarget.time", "date-time"),
+        (
+            restore(
+                recoveryTarget={"latest": True},
+                **{"from": {"location": {"store": STORE, "snapshot": {"path": "a.db"}}}},
+            ),
+            "spec.recoveryTarget",
+            "cannot be combined with from.location.snapshot",
+        ),
         (schedule("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
         (
             restore(newCluster={"name": "b"}, clusterRef={"name": "a"}),

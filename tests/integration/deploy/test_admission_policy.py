@@ -183,6 +183,12 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "may not restore", [resource("EtcdCluster", bootstrap={"from": {"backupRef": THEIRS}})]
     for field in ("backupRef", "scheduleRef"):
         yield "may not restore", [resource("EtcdRestore", None, **{"from": {field: THEIRS}})]
+    latest = {"recoveryTarget": {"latest": True}}
+    later_writes = [
+        resource("EtcdRestore", None, **latest),
+        resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}, **latest}),
+    ]
+    yield "later writes", later_writes
     yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret x-client", [resource("ApiServerBinding", overrides=overrides_to("x"))]

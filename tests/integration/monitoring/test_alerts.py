@@ -136,6 +136,16 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "recent-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily", values=NEVER), []),
     "stale-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily"), ["EtcdBackupStale"]),
     "retention-paused": (HEALTHY | gauge(gauges.RETENTION_PAUSED, "daily"), ["EtcdBackupRetentionPaused"]),
+    "recorder-current": (HEALTHY | gauge(gauges.RECORDER_LAG, "daily", values="300x30"), []),
+    "recorder-lagging": (HEALTHY | gauge(gauges.RECORDER_LAG, "daily", values="0+60x30"), ["EtcdRecorderLagging"]),
+    "recorder-restarted": (
+        HEALTHY | gauge(gauges.LAST_GAP, "daily") | gauge(gauges.LAST_GAP_DURATION, "daily", values="20x30"),
+        [],
+    ),
+    "recovery-gap": (
+        HEALTHY | gauge(gauges.LAST_GAP, "daily") | gauge(gauges.LAST_GAP_DURATION, "daily", values="600x30"),
+        ["EtcdRecoveryGap"],
+    ),
     "short-lived-certificate": (HEALTHY | certificate(renewal=1800, expiry=3600), []),
     "renewal-due": (HEALTHY | certificate(renewal=-14 * DAY, expiry=16 * DAY), []),
     "renewal-overdue": (HEALTHY | certificate(renewal=-16 * DAY, expiry=14 * DAY), ["EtcdCertificateExpiring"]),

@@ -23,6 +23,7 @@ from etcd_operator.controllers.cluster.execute.executor import NameConflictError
 from etcd_operator.controllers.migration.controller import EtcdMigrationController
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberMetrics, MemberProbe, TLSIdentity
 from etcd_operator.core.kube.names import Manifest
@@ -250,6 +251,8 @@ class Operator:
         self.new_etcd_client: Callable[[Etcd, StoreKube], ModelClient] = ModelClient
         #: Answers a request for the progress of the backup pod with this IP address.
         self.backup_progress: Callable[[str], BackupProgress | NoProgress] = lambda address: NoProgress.UNKNOWN
+        #: The same for the report of a recorder.
+        self.recorder_report: Callable[[str], RecorderReport | None] = lambda address: None
         #: How far the wall clock of the operator's node is ahead of all other clocks. It can change at any time.
         self.clock_offset = timedelta()
         self._id_count = 0
@@ -291,7 +294,7 @@ class Operator:
         controllers = (
             self.controller,
             EtcdBackupController(self.context, self._fetch_progress),
-            EtcdBackupScheduleController(self.context),
+            EtcdBackupScheduleController(self.context, self._fetch_report),
             EtcdRestoreController(self.context),
             ApiServerBindingController(self.context),
             EtcdMigrationController(self.context),
@@ -353,6 +356,9 @@ class Operator:
 
     async def _fetch_progress(self, address: str) -> BackupProgress | NoProgress:
         return self.backup_progress(address)
+
+    async def _fetch_report(self, address: str) -> RecorderReport | None:
+        return self.recorder_report(address)
 
     async def _probe_tls(self, targets: Mapping[Any, tuple[str, TLSIdentity]], **_: float) -> dict[Any, Handshake]:
         processes = self._etcd.processes.values()

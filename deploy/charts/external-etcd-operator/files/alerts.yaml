@@ -185,6 +185,39 @@ groups:
         Most keys were deleted, or the data was replaced. No backup of EtcdBackupSchedule {{ $labels.schedule }} expires.
         Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
 
+  # The metric is absent during a hibernation. The threshold allows for the longest interval, which is 5 minutes.
+  - alert: EtcdRecorderLagging
+    expr: |
+      last_over_time((
+        max by (etcd_namespace, etcd_cluster, schedule) (external_etcd_operator_recorder_lag_seconds) > 330
+      )[2m:30s])
+    for: 3m
+    labels:
+      severity: warning
+    annotations:
+      summary: The latest etcd writes are not in the backup store.
+      description: >-
+        A disaster would lose more than five minutes of writes.
+        Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
+
+  # A restart of the recorder leaves a gap of seconds.
+  - alert: EtcdRecoveryGap
+    expr: |
+      last_over_time((
+        max by (etcd_namespace, etcd_cluster, schedule) (external_etcd_operator_recorder_last_gap_seconds) > 120
+        and time() - max by (etcd_namespace, etcd_cluster, schedule) (
+          external_etcd_operator_recorder_last_gap_timestamp_seconds
+        ) < 3600
+      )[2m:30s])
+    for: 5m
+    labels:
+      severity: info
+    annotations:
+      summary: A recent period cannot be recovered to a point in time.
+      description: >-
+        EtcdBackupSchedule {{ $labels.schedule }} is recording again.
+        Run: kubectl etcd backups {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
+
   # The threshold is half of the renewal period, so it also suits short-lived certificates.
   # A CA is not rotated while the cluster is hibernated.
   - alert: EtcdCertificateExpiring

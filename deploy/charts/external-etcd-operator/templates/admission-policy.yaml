@@ -59,6 +59,10 @@ spec:
       + {{ include $changed (list "spec" "podTemplate") }}
       + {{ include $changed (list "spec" "agent.podTemplate") }}
       + {{ include $changed (list "spec" "kubeadm.agent.podTemplate") }}
+  # Another target selects other data, so the source of the bootstrap is checked again.
+  - name: retargeted
+    expression: >-
+      {{ include $changed (list "cluster" "bootstrap.recoveryTarget") }}.map(target, variables.cluster.bootstrap)
   # A changed store is checked in full, because a new endpoint would receive the existing credentials. A changed
   # backup name or snapshot path is checked too, because those credentials would read another file.
   - name: stores
@@ -66,6 +70,7 @@ spec:
       {{ include $changed (list "spec" "store") }}
       + {{ include $changed (list "spec" "from.location.store") }}
       + {{ include $changed (list "cluster" "bootstrap.from.location") }}.map(location, location.?store.orValue({}))
+      + variables.retargeted.map(bootstrap, bootstrap.?from.?location.?store.orValue({}))
   - name: backends
     expression: variables.stores.map(store, store.?s3.or(store.?gcs).or(store.?azure).orValue({}))
   # A change of the backup to bootstrap from is checked too, because the existing private keys would decrypt it.
@@ -73,6 +78,7 @@ spec:
     expression: >-
       {{ include $changed (list "spec" "encryption") }}
       + {{ include $changed (list "spec" "decryption") }}
+      + variables.retargeted.map(bootstrap, bootstrap.?decryption.orValue({}))
       + {{ include $changed (list "cluster" "bootstrap") }}.map(bootstrap, bootstrap.?decryption.orValue({}))
   - name: tls
     expression: >-
@@ -203,6 +209,7 @@ spec:
     expression: >-
       {{ include $changed (list "spec" "from") }}
       + {{ include $changed (list "cluster" "bootstrap.from") }}
+      + variables.retargeted.map(bootstrap, bootstrap.?from.orValue({}))
   - name: requests
     expression: variables.changedKeys.filter(key, key in ['externaletcd.io/restore', 'externaletcd.io/inherited-settings'])
   validations:
@@ -280,7 +287,15 @@ spec:
       for permission to get all Secrets in the namespace.
     reason: Forbidden
   {{- end }}
-  # So can a claim: it may be the volume of a member, or the snapshot of a migration. A backup name can select a plain
+  - expression: >-
+      !has(variables.spec.recoveryTarget) && !variables.cluster.?bootstrap.?recoveryTarget.hasValue()
+      || variables.sources.all(source, !has(source.backupRef))
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
+    message: >-
+      A recoveryTarget adds later writes to the backup. Use scheduleRef instead of backupRef, or ask for permission to
+      get all Secrets in the namespace.
+    reason: Forbidden
+  # A claim can have any data too: it may be the volume of a member, or the snapshot of a migration. A backup name can select a plain
   # file too. The exception is the file that the plugin uploads for the cluster that is restored in place.
   - expression: >-
       variables.sources.all(source, !source.?location.?store.?volume.hasValue()

@@ -95,11 +95,11 @@ async def latest_main() -> dict[str, Any]:
     return await find_latest(open_store(os.environ))
 
 
-async def list_main(*, verify: bool) -> dict[str, Any]:
+async def print_backups(store: BackupStore, *, verify: bool) -> list[StoredBackup]:
     """Print a line `POSITION/COUNT JSON` for each backup, because a termination message has no room for them."""
-    store = open_store(os.environ)
     backups = await read_catalog(store)
-    for position, backup in enumerate(backups, 1):
-        result = await verify_backup(store, backup) if verify else backup
-        print(f"{position}/{len(backups)} {result.to_json()}", flush=True)
-    return {"count": len(backups)}
+    for position, backup in enumerate(backups):
+        if verify:
+            backups[position] = await verify_backup(store, backup)
+        print(f"{position + 1}/{len(backups)} {backups[position].to_json()}", flush=True)
+    return backups

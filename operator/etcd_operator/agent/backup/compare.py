@@ -8,7 +8,7 @@ import asyncio
 import os
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.errors import AgentError
@@ -20,9 +20,8 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, ErrorCode
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_ADDRESS, ErrorCode
 
-RESTORED_ETCD_ADDRESS: Final = "127.0.0.1:2379"
 #: Time limits for the restored etcd to start serving and to read all its keys.
 STARTUP_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS = 300.0, 600.0
 
@@ -37,9 +36,9 @@ async def compare(
 ) -> dict[str, Any]:
     """Record the verification result in the stored manifest and return the manifest. Raises `AgentError`."""
     manifest = await restorable_manifest(store, name)
-    await _wait_until_serving(client, endpoint, timeout_seconds)
+    await wait_until_serving(client, endpoint, timeout_seconds)
     try:
-        mismatch = await _find_mismatch(manifest, client, endpoint)
+        mismatch = await find_mismatch(manifest, client, endpoint)
     except EtcdError as error:
         raise AgentError(ErrorCode.ETCD_ERROR, f"Cannot read the keys of the test restore: {error}.") from error
     updated_manifest = (
@@ -57,7 +56,7 @@ async def compare(
     return updated_manifest.to_result()
 
 
-async def _wait_until_serving(client: EtcdClient, endpoint: Endpoint, timeout_seconds: float) -> None:
+async def wait_until_serving(client: EtcdClient, endpoint: Endpoint, timeout_seconds: float) -> None:
     """Wait until the single-member etcd serves a linearizable read."""
     deadline = asyncio.get_running_loop().time() + timeout_seconds
     while True:
@@ -70,7 +69,7 @@ async def _wait_until_serving(client: EtcdClient, endpoint: Endpoint, timeout_se
         await asyncio.sleep(0.2)
 
 
-async def _find_mismatch(manifest: BackupManifest, client: EtcdClient, endpoint: Endpoint) -> str:
+async def find_mismatch(manifest: BackupManifest, client: EtcdClient, endpoint: Endpoint) -> str:
     """Describe how the restored data differs from the manifest, or return "". Raises `EtcdError`."""
     keys, _ = await client.count(endpoint, revision=manifest.revision, timeout=READ_TIMEOUT_SECONDS)
     if keys != manifest.keys:
@@ -87,6 +86,6 @@ async def _find_mismatch(manifest: BackupManifest, client: EtcdClient, endpoint:
 
 async def main(certificate: Path) -> dict[str, Any]:
     """Verify the backup that the environment names. `certificate` is the directory from `agent.common.loopback`."""
-    restored = Endpoint(address=RESTORED_ETCD_ADDRESS, tls=read_tls_identity(certificate))
+    restored = Endpoint(address=SCRATCH_ADDRESS, tls=read_tls_identity(certificate))
     async with EtcdClient() as client:
         return await compare(open_store(os.environ), os.environ[NAME_VARIABLE], client, restored)

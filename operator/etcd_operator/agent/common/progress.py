@@ -1,11 +1,13 @@
-"""Serves a backup's progress over TCP, as one line of JSON per connection.
+"""Serves the progress of a backup or a recorder over TCP, as one line of JSON per connection.
 
 The operator connects to the pod directly, which requires no RBAC permissions and causes no writes.
 """
 
 import asyncio
 import json
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
+from typing import Any
 
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 
@@ -28,8 +30,14 @@ class Progress:
 
     async def serve(self, port: int = PROGRESS_PORT) -> asyncio.Server:
         """Listen on all addresses; the caller closes the server."""
-        return await asyncio.start_server(self._send, None, port, backlog=_LISTEN_BACKLOG)
+        return await serve_reports(lambda: self, port)
 
-    async def _send(self, _: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(json.dumps(asdict(self)).encode() + b"\n")
+
+async def serve_reports(report: Callable[[], Any], port: int = PROGRESS_PORT) -> asyncio.Server:
+    """Listen on all addresses, and send the dataclass that `report` returns. The caller closes the server."""
+
+    async def send(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(json.dumps(asdict(report())).encode() + b"\n")
         writer.close()
+
+    return await asyncio.start_server(send, None, port, backlog=_LISTEN_BACKLOG)

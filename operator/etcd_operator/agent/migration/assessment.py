@@ -12,7 +12,7 @@ from dataclasses import asdict, replace
 from urllib.parse import urlsplit
 
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import MemberList, MemberReport, hex_id
+from etcd_operator.core.etcd.model import MemberList, MemberReport, hex_id, version_key
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.migration.protocol import (
     MAX_ENDPOINTS,
@@ -82,11 +82,6 @@ def version_blocker(versions: Sequence[str]) -> CheckFinding | None:
     else:
         return None
     return CheckFinding(reason=CheckReason.UNSUPPORTED_VERSION, message=message)
-
-
-def version_key(version: str) -> tuple[int, ...]:
-    """Return up to three numbers for comparisons. The text comes from the source, so it can be anything."""
-    return tuple(int(number) for number in re.findall("[0-9]+", version)[:3])
 
 
 def read_blocker(error: EtcdError) -> CheckFinding:

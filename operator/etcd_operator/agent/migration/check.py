@@ -22,7 +22,7 @@ from etcd_operator.agent.migration.fence import alarm_blocker
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, MemberReport, TLSIdentity, hex_id
+from etcd_operator.core.etcd.model import Endpoint, MemberReport, TLSIdentity, hex_id, version_key
 from etcd_operator.core.migration.protocol import (
     CheckFinding,
     CheckReason,
@@ -125,7 +125,7 @@ async def _inspect(
     auth_enabled = await client.is_auth_enabled(endpoint)
     facts = SourceFacts(
         cluster_id=hex_id(members.cluster_id),
-        version=max((report.version for report in reports), key=assessment.version_key),
+        version=max((report.version for report in reports), key=version_key),
         members=len(members.voters),
         size_bytes=max(report.db_size for report in reports),
         size_in_use_bytes=max(report.db_size_in_use for report in reports),

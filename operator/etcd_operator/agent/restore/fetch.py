@@ -20,7 +20,7 @@ from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.agent.store.interface import Readable
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
 from etcd_operator.agent.store.stream import DamagedError
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, ErrorCode
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_TLS, ErrorCode
 
 #: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods if less is free
 #: (imagefs.available<15%). An eviction does not count as a failed attempt, so the Job would fill node after node.
@@ -34,7 +34,7 @@ def check_node_space(folder: Path, snapshot_bytes: int) -> None:
     if disk.free < needed:
         raise AgentError(
             ErrorCode.INSUFFICIENT_SPACE,
-            f"The node's disk has {disk.free // 2**20} MiB free, but the test restore needs {needed // 2**20} MiB."
+            f"The node's disk has {disk.free // 2**20} MiB free, but the temporary etcd needs {needed // 2**20} MiB."
             f" This includes a reserve of {MIN_FREE_DISK_FRACTION:.0%} of the disk.",
         )
 
@@ -63,7 +63,7 @@ async def main(path: Path) -> dict[str, Any]:
     name = os.environ[NAME_VARIABLE]
     manifest = await restorable_manifest(store, name)
     check_node_space(path.parent, manifest.snapshot_bytes)
-    write_identity(path.parent / "tls")
+    write_identity(path.parent / SCRATCH_TLS)
     try:
         return await fetch(store, name, path)
     except AgentError as error:

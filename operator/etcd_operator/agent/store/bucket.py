@@ -24,7 +24,7 @@ from etcd_operator.agent.store.errors import (
     may_reject_checksum,
     translate_store_errors,
 )
-from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES
+from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES, SCAN_PAGE_NAMES
 from etcd_operator.agent.store.settings import BucketSettings
 
 if TYPE_CHECKING:
@@ -210,6 +210,12 @@ class Bucket:
         with _open_versions(self._settings) as versions:
             version = versions.current(name)
         return version.locked_until if version else None
+
+    async def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
+        directory = self._prefix + folder
+        with self._errors("list", f"{folder}/"):
+            async for page in obstore.list(self._store, directory, chunk_size=SCAN_PAGE_NAMES):
+                yield [entry["path"].removeprefix(f"{directory}/") for entry in page]
 
     async def list(self) -> dict[str, datetime]:
         directory = self._prefix.rpartition("/")[0]

@@ -85,6 +85,16 @@ def encryptor(recipients: Sequence[str]) -> Cipher:
     return Cipher(pyrage.encrypt_io, [pyrage.x25519.Recipient.from_str(recipient) for recipient in recipients])
 
 
+def mounted_identities(environment: Mapping[str, str]) -> tuple[list[Any], IdentitySecret | None]:
+    """Return the private keys in the container and a description of their Secret, which is None if it has none."""
+    if IDENTITY_VARIABLE not in environment:
+        return [], None
+    settings = json.loads(environment[IDENTITY_VARIABLE])
+    files = (path for path in sorted(Path(settings["folder"]).iterdir()) if path.is_file())
+    identities = list(parse_identities(path.read_bytes() for path in files))
+    return identities, IdentitySecret.of(settings["secret"], identities)
+
+
 def decryptor(manifest: BackupManifest, environment: Mapping[str, str]) -> Cipher | None:
     """Return a cipher for the backup, or None if it is not encrypted. Raises `AgentError` for a missing or wrong key.
 
@@ -92,12 +102,7 @@ def decryptor(manifest: BackupManifest, environment: Mapping[str, str]) -> Ciphe
     """
     if not manifest.recipients:
         return None
-    identities, secret = [], None
-    if IDENTITY_VARIABLE in environment:
-        settings = json.loads(environment[IDENTITY_VARIABLE])
-        files = (path for path in sorted(Path(settings["folder"]).iterdir()) if path.is_file())
-        identities = parse_identities(path.read_bytes() for path in files)
-        secret = IdentitySecret.of(settings["secret"], identities)
+    identities, secret = mounted_identities(environment)
     if problem := identity_problem(manifest.name, manifest.recipients, secret):
         raise AgentError(ErrorCode.DECRYPTION_KEY_MISSING, problem.message, retryable=False)
     return Cipher(pyrage.decrypt_io, identities)

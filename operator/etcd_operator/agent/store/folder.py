@@ -5,14 +5,15 @@ import errno
 import os
 import secrets
 import stat
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import islice
 from pathlib import Path
 
 from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, translate_store_errors
-from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES
+from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES, SCAN_PAGE_NAMES
 
 #: What link(2) returns on a file system without hard links. Some network file systems report a permission error.
 _NO_HARD_LINK_ERRORS = (errno.EPERM, errno.EACCES, errno.EOPNOTSUPP, errno.ENOSYS, errno.EXDEV)
@@ -25,17 +26,18 @@ class Folder:
         self._folder = folder
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
-        path, partial = self._folder / name, self._folder / f".{name}.partial"
+        path = self._folder / name
+        partial = path.with_name(f".{path.name}.partial")
         try:
             with translate_store_errors("write", str(path)):
-                self._folder.mkdir(parents=True, exist_ok=True)
+                path.parent.mkdir(parents=True, exist_ok=True)
                 with partial.open("wb") as file:
                     async for chunk in content:
                         await asyncio.to_thread(file.write, chunk)
                     file.flush()
                     await asyncio.to_thread(os.fsync, file.fileno())
                 partial.replace(path)
-                sync_path(self._folder)
+                sync_path(path.parent)
         finally:
             with suppress(OSError):  # On a read-only volume, a failed unlink would hide the error of the write.
                 partial.unlink()
@@ -87,6 +89,12 @@ class Folder:
 
     async def locked_until(self, name: str) -> datetime | None:
         return None
+
+    async def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
+        path = self._folder / folder
+        with suppress(ObjectNotFoundError), translate_store_errors("list", str(path)), os.scandir(path) as entries:
+            while page := [entry.name for entry in islice(entries, SCAN_PAGE_NAMES)]:
+                yield page
 
     async def list(self) -> dict[str, datetime]:
         times = {}

@@ -1,10 +1,14 @@
-"""The interface of backup stores in object storage and on volumes. An object is visible only when it is complete."""
+"""The interface of backup stores in object storage and on volumes. An object is visible only when it is complete.
 
-from collections.abc import AsyncGenerator, AsyncIterator
+The name of an object can start with one subdirectory, as in "folder/name".
+"""
+
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from datetime import datetime
 from typing import Protocol
 
 READ_CHUNK_BYTES = 4 * 1024 * 1024
+SCAN_PAGE_NAMES = 1000
 #: Size limit for objects that `get` reads into memory.
 MAX_SMALL_OBJECT_BYTES = 1024 * 1024
 
@@ -54,4 +58,8 @@ class BackupStore(Readable, Protocol):
 
     async def list(self) -> dict[str, datetime]:
         """Return the modification time of each object by name. Objects in subdirectories are omitted."""
+        ...
+
+    def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
+        """Yield the names of the objects in a subdirectory, without its name. Memory holds one page at a time."""
         ...

@@ -14,9 +14,10 @@ from pydantic import Field, ValidationError
 
 from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule, Time
 from etcd_operator.api.cel import exactly_one_of
+from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText
-from etcd_operator.api.store import BackupLocation
+from etcd_operator.api.store import BackupLocation, SourceLocation
 
 #: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
 RESTORE_ANNOTATION = "externaletcd.io/restore"
@@ -108,12 +109,14 @@ class RestoreProgress(ApiModel):
 class BackupSource(ApiModel):
     """Backup that provides the initial data. Exactly one field must be set."""
 
-    rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("location", "backupRef"),)
+    rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("location", "backupRef", "scheduleRef"),)
 
-    location: BackupLocation | None = None
+    location: SourceLocation | None = None
     """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
     backup_ref: LocalObjectReference | None = None
     """An EtcdBackup in the same namespace. Bootstrap waits until it exists and is Completed."""
+    schedule_ref: LocalObjectReference | None = None
+    """An EtcdBackupSchedule in the same namespace. It requires spec.bootstrap.recoveryTarget."""
 
 
 class BootstrapSpec(ApiModel):
@@ -125,6 +128,23 @@ class BootstrapSpec(ApiModel):
             "has no effect without spec.bootstrap.from, and the cluster would start empty. Name the backup",
             field_path=".decryption",
         ),
+        Rule(
+            "has(self.recoveryTarget) || !has(self.from) || !has(self.from.location)"
+            " || has(self.from.location.name) || has(self.from.location.snapshot)",
+            "must specify exactly one of name or snapshot",
+            field_path=".from.location",
+        ),
+        Rule(
+            "has(self.recoveryTarget) || !has(self.from) || !has(self.from.scheduleRef)",
+            "requires spec.bootstrap.recoveryTarget. To start from one of the schedule's backups, use backupRef",
+            field_path=".from.scheduleRef",
+        ),
+        Rule(
+            "!has(self.recoveryTarget) || has(self.from)"
+            " && (!has(self.from.location) || !has(self.from.location.snapshot))",
+            "requires spec.bootstrap.from with a schedule, a store, or a backup of a schedule",
+            field_path=".recoveryTarget",
+        ),
     )
 
     from_: Annotated[BackupSource | None, Field(alias="from")] = None
@@ -132,5 +152,7 @@ class BootstrapSpec(ApiModel):
 
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """
+    recovery_target: RecoveryTarget | None = None
+    """Point in time to recover, from the segments of a schedule with spec.continuous. Immutable after bootstrap."""
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. After bootstrap, you can remove this field and the Secret."""

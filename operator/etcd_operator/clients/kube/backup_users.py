@@ -1,9 +1,16 @@
 """Finds the backups that are being restored, whose stored data must not be deleted."""
 
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.api.cluster.restore import BackupSource
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreFrom
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, ETCDRESTORES
+from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.kube.names import Manifest
+
+
+def any_base_of(source: str) -> str:
+    """Stand for the backup that a replay has yet to select. `source` is a schedule's name, or the URL of a store."""
+    return f"any of {source}"
 
 
 async def find_backup_users(reader: Reader, namespace: str) -> dict[str, str]:
@@ -19,12 +26,24 @@ def _used_by_restore(manifest: Manifest) -> dict[str, str] | None:
         return None
     source = restore.spec.from_
     names = [restore.status.backup, *(entry.name for entry in (source.backup_ref, source.location) if entry)]
+    if restore.spec.recovery_target and restore.status.source is None:
+        names.append(_unselected_base(source))
     return {name: f"EtcdRestore {restore.metadata.name}" for name in names if name}
 
 
 def _used_by_bootstrap(cluster: Manifest) -> dict[str, str] | None:
     if (cluster.get("status") or {}).get("bootstrap"):
         return None
-    source = ((cluster.get("spec") or {}).get("bootstrap") or {}).get("from") or {}
+    bootstrap = (cluster.get("spec") or {}).get("bootstrap") or {}
+    source = bootstrap.get("from") or {}
     names = [(source.get(field) or {}).get("name") for field in ("backupRef", "location")]
+    if bootstrap.get("recoveryTarget"):
+        names.append(_unselected_base(BackupSource.model_validate(source)))
     return {name: f"EtcdCluster {cluster['metadata']['name']}" for name in names if name}
+
+
+def _unselected_base(source: RestoreFrom | BackupSource) -> str | None:
+    """A named base needs no entry of this kind, because the segments that follow a base remain with it."""
+    if source.schedule_ref:
+        return any_base_of(source.schedule_ref.name)
+    return any_base_of(store_url(source.location.store)) if source.location and not source.location.name else None

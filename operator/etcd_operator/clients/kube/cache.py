@@ -37,6 +37,7 @@ from etcd_operator.core.kube.names import (
     MANAGED_BY_LABEL,
     MANAGER,
     PURPOSE_LABEL,
+    STORE_POD_LABEL,
     Manifest,
 )
 
@@ -51,6 +52,7 @@ INDEXED_LABELS = (
     (CLUSTER_LABEL,),
     (SCHEDULE_LABEL,),
     (MIGRATION_LABEL,),
+    (STORE_POD_LABEL,),
     (CLIENT_OF, PURPOSE_LABEL),
     (CLIENT_CLUSTER, CLIENT_NAMESPACE),
 )

@@ -6,7 +6,7 @@ unless the agent's exit code marks the failure as permanent.
 
 import json
 import re
-from dataclasses import replace
+from dataclasses import asdict
 from typing import Any
 
 from etcd_operator.api.backup import EtcdBackup
@@ -16,10 +16,29 @@ from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
 from etcd_operator.core.backup.restore_history import cluster_id_entries
-from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access, with_identity
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, scratch_containers, with_scratch_folder
+from etcd_operator.core.backup.store_access import (
+    AGENT_USER,
+    ETCD_CLIENT_PATH,
+    StoreAccess,
+    store_access,
+    with_etcd_client,
+    with_identity,
+)
 from etcd_operator.core.backup.store_pod import store_container
-from etcd_operator.core.helper.pod import Purpose, helper_container, helper_pod, loopback_tls, purpose_labels
-from etcd_operator.core.helper.protocol import EXIT_PERMANENT, PROGRESS_PORT, TASK_VARIABLE, UID_VARIABLE
+from etcd_operator.core.continuous.protocol import PruneTask
+from etcd_operator.core.continuous.segments import timeline_of
+from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
+from etcd_operator.core.helper.protocol import (
+    EXIT_PERMANENT,
+    PROGRESS_PORT,
+    PRUNE_VARIABLE,
+    SCRATCH_SNAPSHOT,
+    SCRATCH_TLS,
+    TASK_VARIABLE,
+    UID_VARIABLE,
+)
 from etcd_operator.core.helper.settings import (
     apply_settings,
     helper_settings,
@@ -27,7 +46,7 @@ from etcd_operator.core.helper.settings import (
     recorded_settings,
     settings_digest,
 )
-from etcd_operator.core.kube.names import CLIENT_OF, HELPER_FOR, RESTORE_SOURCE, SETTINGS_DIGEST, Manifest, Names
+from etcd_operator.core.kube.names import HELPER_FOR, PRUNE_SEGMENTS, RESTORE_SOURCE, SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.pod_security import restricted_pod
 
 CONTAINER = "backup"
@@ -39,16 +58,9 @@ JOB_DEADLINE_SECONDS = 6 * 3600
 #: A finished Job is kept only for its logs. The result is in the EtcdBackup's status.
 JOB_TTL_SECONDS = 3600
 
-_CERTIFICATE_PATH = "/etcd-client"
 
 #: The containers that run the agent, and can therefore report a permanent failure.
 _AGENT_CONTAINERS = (CONTAINER, "fetch", "compare")
-
-_VERIFY_DIR = "/test-restore"
-_VERIFY_MOUNT = {"name": "test-restore", "mountPath": _VERIFY_DIR}
-_VERIFY_VOLUME = {"name": "test-restore", "emptyDir": {}}
-_PEER_URL = "http://localhost:2380"
-_CLIENT_URL = "https://127.0.0.1:2379"
 
 
 def job_name(backup: EtcdBackup, purpose: str) -> str:
@@ -65,7 +77,6 @@ def job_settings(backup: EtcdBackup, cluster: EtcdCluster | None) -> HelperSpec:
 def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:
     """Build the Job that saves a snapshot of the cluster to the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
-    names = Names(name=cluster.metadata.name, namespace=cluster.metadata.namespace, domain="")
     members = cluster.status.endpoints.members if cluster.status.endpoints else ()
     tls = any(url.startswith("https://") for url in members)
     task = {
@@ -77,20 +88,16 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         "history": sorted(cluster_id_entries(cluster.status.restore_history or ())),
         "safety_snapshot": SAFETY_SNAPSHOT_LABEL in backup.metadata.labels,
         "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
-        "certificate": _CERTIFICATE_PATH if tls else "",
+        "certificate": ETCD_CLIENT_PATH if tls else "",
         "verify": backup.spec.verify,
         "recipients": backup.spec.recipients,
         "must_be_new": needs_new_snapshot(backup),
         "restore_source": _restore_source(backup),
     }
-    access = replace(access, labels={**access.labels, CLIENT_OF: cluster.metadata.name})
-    if tls:
-        mount = {"name": "etcd-client", "mountPath": _CERTIFICATE_PATH, "readOnly": True}
-        volume = {"name": "etcd-client", "secret": {"secretName": names.client_access}}
-        access = replace(access, mounts=(*access.mounts, mount), volumes=(*access.volumes, volume))
+    access = with_etcd_client(access, cluster.metadata.name, has_tls=tls)
     containers = [_save_container(access, image, task)]
     if backup.spec.verify == "Restore":
-        access = replace(access, mounts=(*access.mounts, _VERIFY_MOUNT), volumes=(*access.volumes, _VERIFY_VOLUME))
+        access = with_scratch_folder(access)
         fetch_access = _with_test_identity(backup, access)
         containers += _test_restore_containers(cluster, fetch_access, access, image)
         access = fetch_access
@@ -130,9 +137,21 @@ def build_lookup_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: 
 def build_remove_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: str) -> Manifest:
     """Build the Job that deletes the backup from the store."""
     access = store_access(backup.spec.store, backup.metadata.name)
-    container = store_container(access, image, CONTAINER, "remove")
+    prune = _prune_task(backup)
+    container = store_container(access, image, CONTAINER, "prune" if prune else "remove")
+    if prune:
+        container["env"].append({"name": PRUNE_VARIABLE, "value": json.dumps(asdict(prune))})
     container["env"].append({"name": UID_VARIABLE, "value": stored_backup_id(backup)})
     return _job(backup, Purpose.BACKUP_REMOVE, access, [container], cluster)
+
+
+def _prune_task(backup: EtcdBackup) -> PruneTask | None:
+    """Return the segments that the backup's schedule has released, or None."""
+    revision, schedule = backup.metadata.annotations.get(PRUNE_SEGMENTS, ""), parse_schedule_name(backup.metadata.name)
+    if not (re.fullmatch("[0-9]{1,19}", revision) and schedule and backup.status.cluster_id):
+        return None
+    timeline = timeline_of(backup.metadata.namespace, backup.status.cluster_id)
+    return PruneTask(schedule=schedule, timeline=timeline, revision=int(revision))
 
 
 def _job(
@@ -199,41 +218,9 @@ def _member_name(url: str) -> str:
 def _test_restore_containers(
     cluster: EtcdCluster, fetch_access: StoreAccess, access: StoreAccess, image: str
 ) -> list[Manifest]:
-    """Build the containers for `spec.verify: Restore`.
-
-    They download the backup, restore it into an emptyDir with the cluster's own `etcdutl`, serve it from a sidecar on
-    the loopback interface, and compare the keys. The copy is deleted with the pod.
-    """
-    snapshot = f"{_VERIFY_DIR}/snapshot.db"
-    member_flags = [
-        f"--data-dir={_VERIFY_DIR}/data",
-        f"--initial-cluster=default={_PEER_URL}",
-        f"--initial-advertise-peer-urls={_PEER_URL}",
-    ]
-    serve = [
-        "etcd",
-        *member_flags,
-        "--unsafe-no-fsync",
-        "--log-level=warn",
-        f"--listen-client-urls={_CLIENT_URL}",
-        f"--advertise-client-urls={_CLIENT_URL}",
-        "--listen-peer-urls=http://127.0.0.1:2380",
-        *loopback_tls(f"{_VERIFY_DIR}/tls"),
-    ]
+    """Build the containers for `spec.verify: Restore`. They download the backup, serve it, and compare the keys."""
     return [
-        store_container(fetch_access, image, "fetch", "fetch", snapshot),
-        _etcd_container(cluster, "restore", ["etcdutl", "snapshot", "restore", snapshot, *member_flags]),
-        {**_etcd_container(cluster, "etcd", serve), "restartPolicy": "Always"},
-        store_container(access, image, "compare", "compare", f"{_VERIFY_DIR}/tls"),
+        store_container(fetch_access, image, "fetch", "fetch", f"{SCRATCH_FOLDER}/{SCRATCH_SNAPSHOT}"),
+        *scratch_containers(cluster.spec, cluster.status.version or cluster.spec.version),
+        store_container(access, image, "compare", "compare", f"{SCRATCH_FOLDER}/{SCRATCH_TLS}"),
     ]
-
-
-def _etcd_container(cluster: EtcdCluster, name: str, command: list[str]) -> Manifest:
-    return helper_container(
-        name,
-        cluster.spec.image.reference(cluster.status.version or cluster.spec.version),
-        command,
-        imagePullPolicy=cluster.spec.image.pull_policy,
-        resources=dict(cluster.spec.resources),
-        volumeMounts=[_VERIFY_MOUNT],
-    )

@@ -10,9 +10,16 @@ from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, ETCDRESTORES, SECRETS
-from etcd_operator.clients.kube.store_pods import observe_store_run
-from etcd_operator.controllers.restore.plan.latest import found_source, search_task
+from etcd_operator.clients.kube.resources import (
+    ETCDBACKUPS,
+    ETCDBACKUPSCHEDULES,
+    ETCDCLUSTERS,
+    ETCDRESTORES,
+    PODS,
+    SECRETS,
+)
+from etcd_operator.clients.kube.store_pods import find_replay_source, observe_store_run
+from etcd_operator.controllers.restore.plan.latest import found_source, replay_run, search_task
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
@@ -23,8 +30,10 @@ from etcd_operator.controllers.restore.state import (
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import choose_scheduled_backup, not_found_problem, restore_source_of
-from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.backup.store_pod import StoreRun, store_pod_name
+from etcd_operator.core.continuous.replay_pod import replay_pod_name
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
+from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 #: `_with_search` replaces this source.
@@ -75,8 +84,10 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
     source, namespace = restore.spec.from_, restore.metadata.namespace
     if restore.status.source:
         return restore.status.source
+    if _needs_pod(restore):
+        return _UNSELECTED
     if source.location:
-        return _UNSELECTED if source.location.latest else RestoreSource(location=source.location.of_one_backup())
+        return RestoreSource(location=source.location.of_one_backup())
     reference = source.backup_ref or source.schedule_ref
     assert reference is not None, "the CRD requires exactly one source"
     name = reference.name
@@ -93,14 +104,28 @@ async def _resolve_source(kube: Kube, restore: EtcdRestore) -> RestoreSource | P
 
 
 async def _with_search(kube: Kube, images: AgentImage, observed: Observation) -> Observation:
-    """Add the search for the latest backup in a store, and its result until the status has recorded a source."""
+    """Add the pod that finds the latest backup or replays to a target, and its result until the status has a source."""
     restore, location = observed.restore, observed.restore.spec.from_.location
-    if location is None or not location.latest:
+    namespace = restore.metadata.namespace
+    if not _needs_pod(restore):
         return observed
-    task = search_task(restore, location.store, observed.cluster)
-    search = await observe_store_run(kube, images, StoreRun(owner=restore, task=task))
-    replaced = observed.cluster if restore.spec.cluster_ref else None
-    return replace(observed, search=search, source=restore.status.source or found_source(search, replaced, observed.at))
+    if restore.status.source or observed.has_ended:
+        name = replay_pod_name(restore) if restore.spec.recovery_target else store_pod_name(restore)
+        return replace(observed, finished_search=Pod.optional(await kube.get(PODS, namespace, name)))
+    if location and location.latest:
+        search = StoreRun(owner=restore, task=search_task(restore, location.store, observed.cluster))
+    elif isinstance(source := await find_replay_source(kube, namespace, restore.spec.from_), Problem):
+        return replace(observed, source=source)
+    else:
+        search = replay_run(restore, source, observed.cluster)
+    search = await observe_store_run(kube, images, search)
+    replaced = observed.cluster if restore.spec.cluster_ref and location and not location.name else None
+    return replace(observed, search=search, source=found_source(search, replaced, observed.at))
+
+
+def _needs_pod(restore: EtcdRestore) -> bool:
+    location = restore.spec.from_.location
+    return bool(restore.spec.recovery_target or (location and location.latest))
 
 
 async def _read_identity(kube: Kube, observed: Observation) -> IdentitySecret | None:

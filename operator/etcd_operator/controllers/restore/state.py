@@ -20,6 +20,7 @@ from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import CREATED_BY_RESTORE, FINISHED_REQUEST, Manifest
+from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 #: After this time in the phase Staging or RollingBack, the status says where to look for a delay.
@@ -37,8 +38,10 @@ class Observation:
     cluster: EtcdCluster | None
     #: The backup to restore, or why it is unavailable.
     source: RestoreSource | Problem
-    #: The search for the latest backup in a store. None unless `spec.from.location.latest` is set.
+    #: The search for the latest backup, or the replay for `spec.recoveryTarget`, until its result is recorded.
     search: StoreRun | None = None
+    #: Its pod after that, or after the restore has ended.
+    finished_search: Pod | None = None
     #: The safety snapshot, which is a backup of the pre-restore data.
     snapshot: EtcdBackup | None = None
     #: The source EtcdBackup, if this restore found its data damaged but its status is still Completed.

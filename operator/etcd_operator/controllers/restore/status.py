@@ -7,6 +7,7 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 
 #: Reasons that imply a specific phase. Other problems mean that the restore has not started.
@@ -17,6 +18,7 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
+    RestoreReason.TARGET_NOT_RECOVERABLE: "Failed",
     RestoreReason.CLUSTER_INACTIVE: "Failed",
     RestoreReason.EXPIRED: "Failed",
     RestoreReason.ALREADY_FINISHED: "Skipped",
@@ -111,9 +113,10 @@ def _source(observed: Observation) -> RestoreSource | None:
     if source is None or observed.cluster is None or not observed.has_created_cluster:
         return source
     bootstrap_source = observed.cluster.spec.bootstrap.from_
-    if bootstrap_source is None or bootstrap_source.location is None or bootstrap_source.location == source.location:
+    location = bootstrap_source.location if bootstrap_source else None
+    if location is None or not location.stored_name or location.of_one_backup() == source.location:
         return source
-    return RestoreSource(location=bootstrap_source.location)
+    return RestoreSource(location=location.of_one_backup())
 
 
 def _phase_for(observed: Observation, problem: Problem) -> str:
@@ -143,6 +146,8 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
         obstacle = cluster.status.message if cluster and cluster.status.phase != "Ready" else None
         return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
     message, spec = sentences(progress.message), observed.restore.spec
+    if progress.phase == "Completed" and spec.recovery_target and (source := observed.restore.status.source):
+        message = f"Recovered revision {source.revision}, as of {timestamp(source.time)}. {message}"
     if progress.error and progress.phase != "Failed":
         if progress.error not in message:
             message += f" The restore is blocked: {sentences(progress.error)}"

@@ -1,44 +1,76 @@
 """The EtcdBackupSchedule reconcile loop: observe, plan, execute, update the status.
 
 A run is one scheduled time, for which the controller creates one EtcdBackup. The controller keeps no essential state in
-memory and does not poll between runs. A schedule is requeued for its next run and whenever its EtcdCluster or one of
+memory, and polls only a recorder. A schedule is requeued for its next run and whenever its EtcdCluster or one of
 its EtcdBackups changes.
 """
 
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from etcd_operator.api.schedule import EtcdBackupScheduleStatus
-from etcd_operator.clients.kube.backup_users import find_backup_users
+from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.store_pods import observe_store_run
 from etcd_operator.controllers.schedule.execute import ScheduleExecutor
-from etcd_operator.controllers.schedule.observe import observe
-from etcd_operator.controllers.schedule.plan.backups import parse_schedule_name
-from etcd_operator.controllers.schedule.plan.rules import delete_backup, obsolete_backups, plan_run, validated_timetable
+from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_recorder
+from etcd_operator.controllers.schedule.plan.recorder import (
+    STEADY_POLL_SECONDS,
+    find_recording_problem,
+    not_recording,
+    plan_recorder,
+)
+from etcd_operator.controllers.schedule.plan.replay_test import not_tested, plan_replay_test
+from etcd_operator.controllers.schedule.plan.rules import (
+    delete_backup,
+    first_needed_revision,
+    obsolete_backups,
+    paused_for_replay,
+    plan_run,
+    validated_timetable,
+)
 from etcd_operator.controllers.schedule.plan.runs import requeue_delay, run_not_started
 from etcd_operator.controllers.schedule.plan.store_check import failed_check, plan_store_check
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.recording import should_record
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.backup.store_access import store_url
+from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Plan
 from etcd_operator.core.timetable import InvalidScheduleError, Timetable
-from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
+from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, RejectedError, Result
 
 #: Leaves time for the status update. Each deletion causes a watch event, so the next reconcile continues.
 MAX_DELETIONS_PER_RECONCILE = 100
 
 
-class EtcdBackupScheduleController(BaseController[Memory]):
+@dataclass(kw_only=True, slots=True)
+class ScheduleMemory(Memory):
+    """The in-memory state of one schedule."""
+
+    #: The segments that its recorder last reported, and the URL of their store.
+    recording: Recording | None = None
+    store_url: str = ""
+    #: The monotonic time up to which the store is known to have all writes. None unless it should be recording.
+    recorded_until: float | None = None
+
+
+class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
     """Creates EtcdBackups when they are due and deletes them when they expire."""
 
     kind = "EtcdBackupSchedule"
-    memory_type = Memory
+    memory_type = ScheduleMemory
     live_conditions = ("Ready", "UpToDate", "Degraded")
+
+    def __init__(self, context: Context, fetch: ReportFetcher = fetch_report) -> None:
+        super().__init__(context)
+        self._fetch_report = fetch
 
     def dependents(self, key: Key) -> Iterable[Key]:
         """Return the schedules to requeue. An EtcdBackup's name identifies its schedule, even if the backup is new."""
@@ -47,7 +79,7 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         schedule = Key(self.kind, key.namespace, parse_schedule_name(key.name))
         return [schedule] if schedule in self._memories else []
 
-    async def sync_cached(self, memory: Memory, raw: Manifest) -> Result | None:
+    async def sync_cached(self, memory: ScheduleMemory, raw: Manifest) -> Result | None:
         """Wait for the next run if nothing is due. A backup is created or deleted only after an uncached read."""
         observed = await self._observe(memory, self._cache, raw)
         try:
@@ -55,15 +87,20 @@ class EtcdBackupScheduleController(BaseController[Memory]):
         except InvalidScheduleError:
             return None
         plan = plan_run(observed, timetable)
-        if plan.steps or observed.store_check or await self._find_prunable(self._cache, observed, timetable):
+        prunable, pause = await self._find_prunable(self._cache, observed, timetable)
+        if plan.steps or observed.store_check or prunable:
             return None
-        status = build_status(observed, timetable, plan.problem)
+        test = plan_replay_test(observed)
+        if plan_recorder(observed) or test.steps:
+            return None
+        recording_problem = find_recording_problem(observed)
+        status = build_status(observed, timetable, plan.problem, recording_problem, test.problem, pause)
         if has_changed(raw, status):
             return None
         await self._update_status(memory.key, observed, status)  # This only updates the metrics.
-        return Result(requeue_after=plan.requeue_after or requeue_delay(observed, timetable))
+        return _next_reconcile(observed, plan.requeue_after or requeue_delay(observed, timetable), recording_problem)
 
-    async def sync(self, memory: Memory, raw: Manifest) -> Result:
+    async def sync(self, memory: ScheduleMemory, raw: Manifest) -> Result:
         observed = await self._observe(memory, self._kube, raw)
         try:
             timetable = validated_timetable(observed.schedule)
@@ -79,18 +116,30 @@ class EtcdBackupScheduleController(BaseController[Memory]):
             plan = Plan(problem=problem, requeue_after=rejected.problem.requeue_after)
         if plan.steps:  # The new backup changes the status, and can replace others.
             observed = await self._observe(memory, self._kube, raw)
-        prunable = await self._find_prunable(self._kube, observed, timetable)
+        prunable, pause = await self._find_prunable(self._kube, observed, timetable)
         for record in prunable[:MAX_DELETIONS_PER_RECONCILE]:
             with suppress(Conflict, NotFound):  # The backup changed. The next reconcile evaluates it again.
-                await executor.execute(delete_backup(record))
+                await executor.execute(delete_backup(record, first_needed_revision(observed, record, prunable)))
         if observed.store_check:
             store_check = await observe_store_run(self._kube, self._context.agent_image, observed.store_check)
             observed = replace(observed, store_check=store_check)
         store_problem = await self._check_store(executor, observed)
-        await self._update_status(memory.key, observed, build_status(observed, timetable, plan.problem, store_problem))
-        store_delay = store_problem.requeue_after if store_problem else None
-        delays = (plan.requeue_after or requeue_delay(observed, timetable), store_delay)
-        return Result(requeue_after=min(filter(None, delays), default=None))
+        problems = (store_problem, *await self._record(executor, observed), pause)
+        await self._update_status(memory.key, observed, build_status(observed, timetable, plan.problem, *problems))
+        return _next_reconcile(observed, plan.requeue_after or requeue_delay(observed, timetable), *problems)
+
+    async def _record(self, executor: ScheduleExecutor, observed: Observation) -> tuple[Problem | None, Problem | None]:
+        """Advance the recorder and the test of its segments, and return the problem of each."""
+        recording_problem, test = find_recording_problem(observed), plan_replay_test(observed)
+        try:
+            await executor.execute(plan_recorder(observed))
+        except RejectedError as rejected:
+            recording_problem = not_recording(rejected.problem.message)
+        try:
+            await executor.execute(test.steps)
+        except RejectedError as rejected:
+            return recording_problem, test.problem or not_tested(rejected.problem.message)
+        return recording_problem, test.problem
 
     async def _check_store(self, executor: ScheduleExecutor, observed: Observation) -> Problem | None:
         """Advance the test of the store, and return why it has not passed."""
@@ -103,19 +152,52 @@ class EtcdBackupScheduleController(BaseController[Memory]):
             return replace(failed_check(rejected.problem.message), requeue_after=rejected.problem.requeue_after)
         return plan.problem
 
-    async def _observe(self, memory: Memory, reader: Reader, raw: Manifest) -> Observation:
+    async def _observe(self, memory: ScheduleMemory, reader: Reader, raw: Manifest) -> Observation:
         self._set_dependencies(memory, Key("EtcdCluster", memory.key.namespace, raw["spec"]["clusterRef"]["name"]))
-        return await observe(reader, raw, self._clock.now())
+        observed = await observe(reader, raw, self._clock.now())
+        url = store_url(observed.schedule.spec.store)
+        known = memory.recording if url == memory.store_url else None
+        observed = await with_recorder(self._context, reader, observed, self._fetch_report, known)
+        memory.recording, memory.store_url = observed.recorder.recording, url
+        self._measure_lag(memory, observed)
+        return observed
 
-    async def _find_prunable(self, reader: Reader, observed: Observation, timetable: Timetable) -> list[BackupRecord]:
-        """Return the obsolete backups that no restore uses."""
+    def _measure_lag(self, memory: ScheduleMemory, observed: Observation) -> None:
+        """Export the recorder's lag. It keeps growing while the recorder does not respond."""
+        now, report = self._clock.monotonic(), observed.recorder.report
+        if not should_record(observed):
+            memory.recorded_until = None
+        elif report and (report.idle or memory.recorded_until is None):
+            memory.recorded_until = now - report.lag_seconds
+        elif memory.recorded_until is None:
+            memory.recorded_until = now
+        lag_seconds = None if memory.recorded_until is None else now - memory.recorded_until
+        self._context.on_recorder_lag(memory.key, observed.schedule.spec.cluster_ref.name, lag_seconds)
+
+    async def _find_prunable(
+        self, reader: Reader, observed: Observation, timetable: Timetable
+    ) -> tuple[list[BackupRecord], Problem | None]:
+        """Return the obsolete backups that no restore uses, and a problem if a replay keeps all of them."""
         candidates = obsolete_backups(observed, timetable)
         if not candidates:
-            return []
+            return [], None
         users = await find_backup_users(reader, observed.schedule.metadata.namespace)
-        return [record for record in candidates if record.name not in users]
+        unused = [record for record in candidates if record.name not in users]
+        sources = (observed.schedule.metadata.name, store_url(observed.schedule.spec.store))
+        user = next(filter(None, (users.get(any_base_of(source)) for source in sources)), None)
+        if user and any(record.completed for record in unused):
+            return [record for record in unused if not record.completed], paused_for_replay(user)
+        return unused, None
 
     async def _update_status(self, key: Key, observed: Observation, new_status: EtcdBackupScheduleStatus) -> None:
         active = [condition for condition in new_status.conditions if condition.status == "True"]
         events = transition_events(observed.schedule.status.conditions, active, "Degraded", warning=True)
         await self._write_status(key, observed.raw, new_status, events)
+
+
+def _next_reconcile(observed: Observation, run_delay: float | None, *problems: Problem | None) -> Result:
+    delays = [run_delay, *(problem.requeue_after for problem in problems if problem)]
+    delay = min(filter(None, delays), default=None)
+    if should_record(observed) and (delay is None or delay > STEADY_POLL_SECONDS):
+        return Result(requeue_after=STEADY_POLL_SECONDS, priority=Priority.BACKGROUND)
+    return Result(requeue_after=delay)

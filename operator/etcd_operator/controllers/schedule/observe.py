@@ -1,17 +1,44 @@
-"""Reads an EtcdBackupSchedule's EtcdCluster and EtcdBackups."""
+"""Reads an EtcdBackupSchedule's EtcdCluster, its EtcdBackups and its recorder."""
 
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from dataclasses import replace
 from datetime import datetime
+
+from pydantic import TypeAdapter
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.clients.kube.cache import Reader
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
+from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDCLUSTERS, PODS, PVCS
+from etcd_operator.clients.kube.store_pods import observe_store_run
+from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
+from etcd_operator.controllers.schedule.plan.replay_test import find_due_test
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.resources import destination_digest, recorder_name, recorder_selector
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport
+from etcd_operator.core.continuous.replay_pod import replay_pod_name
+from etcd_operator.core.continuous.segments import Recording
+from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.helper.status import has_started
+from etcd_operator.core.kube.names import SETTINGS_DIGEST, Manifest
+from etcd_operator.core.kube.views import KubeObject, Pod, Workload
+from etcd_operator.runtime.controller import Context
+
+#: Limits of a request for a recorder's report.
+REPORT_TIMEOUT_SECONDS, MAX_REPORT_BYTES = 3.0, 64 * 1024
+#: A rollout has two pods. Anyone who can create pods can add more.
+MAX_RECORDER_PODS = 2
+_REPORT = TypeAdapter(RecorderReport)
+
+#: Queries the pod with the given IP address. See `fetch_report`.
+ReportFetcher = Callable[[str], Awaitable[RecorderReport | None]]
 
 
 async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
@@ -20,6 +47,8 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
     namespace, cluster_name = schedule.metadata.namespace, schedule.spec.cluster_ref.name
     cluster = await reader.get(ETCDCLUSTERS, namespace, cluster_name)
     cluster_status = EtcdClusterStatus.model_validate((cluster or {}).get("status") or {})
+
+    cluster_spec = EtcdClusterSpec.model_validate(cluster.get("spec") or {}) if cluster else None
 
     def parse_own_backup(manifest: Manifest) -> BackupRecord | None:
         """An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups."""
@@ -33,15 +62,69 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
         at=now,
         backups=sort_backups(backups, now),
         cluster=cluster_status,
-        has_cluster=cluster is not None,
-        store_check=await _find_store_check(reader, schedule, cluster),
+        cluster_spec=cluster_spec,
+        store_check=await _find_store_check(reader, schedule, cluster_spec),
     )
 
 
-async def _find_store_check(reader: Reader, schedule: EtcdBackupSchedule, cluster: Manifest | None) -> StoreRun | None:
+async def _find_store_check(
+    reader: Reader, schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec | None
+) -> StoreRun | None:
     """Return the test of the store if it is needed or still has a pod. See `observe_store_run` for its state."""
-    task = store_check_task(schedule, EtcdClusterSpec.model_validate((cluster or {}).get("spec") or {}))
+    task = store_check_task(schedule, cluster or EtcdClusterSpec())
     is_needed = not schedule.spec.suspend and schedule.status.checked_store != task.id
     if is_needed or await reader.get(PODS, schedule.metadata.namespace, task.name):
         return StoreRun(owner=schedule, task=task)
     return None
+
+
+async def with_recorder(
+    context: Context, reader: Reader, observed: Observation, fetch: ReportFetcher, known: Recording | None
+) -> Observation:
+    """Add the recorder, and the test of its segments. `known` is the recording from an earlier report."""
+    schedule, namespace = observed.schedule, observed.schedule.metadata.namespace
+    is_enabled, volume = schedule.spec.continuous.enabled, schedule.spec.store.volume
+    # Most schedules have no recorder, and the cache is sufficient to find one that is left over.
+    deployment = await (reader if is_enabled else context.cache).get(DEPLOYMENTS, namespace, recorder_name(schedule))
+    replay_pod = Pod.optional(await context.cache.get(PODS, namespace, replay_pod_name(schedule)))
+    recorder = RecorderState(deployment=Workload.optional(deployment), recording=known)
+    if not is_enabled:
+        return replace(observed, recorder=recorder, replay_pod=replay_pod)
+    listed = map(Pod, await reader.list(PODS, namespace, labels=recorder_selector(schedule)))
+    pods = sorted((pod for pod in listed if not pod.is_terminating), key=lambda pod: pod.created_at)
+    current = [pod for pod in pods if pod.annotations.get(SETTINGS_DIGEST) == destination_digest(schedule)]
+    reports = await asyncio.gather(*(fetch(pod.ip) for pod in current[-MAX_RECORDER_PODS:] if pod.ip))
+    # During a rollout, the old pod records until the new one has caught up.
+    report = min(filter(None, reports), key=lambda item: (item.idle is None, item.lag_seconds), default=None)
+    is_stuck = report is None and pods and not has_started(pods[-1])
+    claim = await context.kube.get(PVCS, namespace, volume.claim_name) if volume else None
+    recorder = replace(
+        recorder,
+        image=await context.agent_image.name(),
+        operator_namespace=context.settings.pod_namespace,
+        claim=KubeObject.optional(claim),
+        pod=pods[-1] if pods else None,
+        warnings=tuple(await list_warnings(context.kube, namespace, pods[-1], None)) if is_stuck else (),
+        report=report,
+        recording=report.recording if report and report.recording is not None else known,
+    )
+    observed = replace(observed, recorder=recorder, replay_pod=replay_pod)
+    test = find_due_test(observed)
+    return replace(
+        observed, replay_test=await observe_store_run(context.kube, context.agent_image, test) if test else None
+    )
+
+
+async def fetch_report(address: str, port: int = PROGRESS_PORT) -> RecorderReport | None:
+    """Ask a recorder's pod for its report. Return None if it is unreachable or its response is invalid."""
+    try:
+        async with asyncio.timeout(REPORT_TIMEOUT_SECONDS):
+            reader, writer = await asyncio.open_connection(address, port, limit=MAX_REPORT_BYTES)
+            with closing(writer):
+                report = _REPORT.validate_json(await reader.readline())
+    except (OSError, ValueError):  # TimeoutError is an OSError
+        return None
+    recording = report.recording or Recording()
+    spans = (*recording.spans, *recording.invalid, *filter(None, [report.idle]))
+    is_valid = math.isfinite(report.lag_seconds) and all(span.is_plausible for span in spans)
+    return report if is_valid and len(spans) <= 2 * MAX_REPORTED_SPANS + 1 else None

@@ -8,14 +8,17 @@ from datetime import timedelta
 from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
+from etcd_operator.controllers.schedule.plan.replay_test import last_test_result
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import checked_store
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.recording import recovery_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, describe_backups
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.timetable import Timetable
 
@@ -24,7 +27,7 @@ TREND_WINDOW = timedelta(days=7)
 
 
 def build_status(
-    observed: Observation, timetable: Timetable, run_problem: Problem | None, store_problem: Problem | None = None
+    observed: Observation, timetable: Timetable, run_problem: Problem | None, *helper_problems: Problem | None
 ) -> EtcdBackupScheduleStatus:
     """Build the status of a schedule with a valid spec.
 
@@ -32,20 +35,22 @@ def build_status(
 
     Args:
         run_problem: Why a due run has not started.
-        store_problem: Why the store has not passed its test.
+        helper_problems: Those of the store's test, the recorder, the test of its segments and retention, in that order.
     """
-    problem = _find_problem(observed, run_problem)
-    if problem is None and store_problem and not store_problem.transient:
-        problem = store_problem
+    pending = [problem for problem in helper_problems if problem]
+    problem = _find_problem(observed, run_problem) or next((item for item in pending if not item.transient), None)
     up_to_date = _up_to_date_condition(observed, timetable, problem or run_problem)
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
     degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
-    summary = sentences(up_to_date.message, _describe_locks(locked_backups(observed, timetable)))
+    windows = recovery_windows(observed)
+    starts = [timestamp(window.start) for window in windows if window.end is None]
+    recoverable = f"Every moment since {starts[0]} can be recovered." if starts else ""
+    summary = sentences(up_to_date.message, recoverable, _describe_locks(locked_backups(observed, timetable)))
     ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
     phase = "Active"
-    if store_problem:
-        ready = ConditionState("Ready", "False", store_problem.reason, store_problem.message)
+    if pending:
+        ready = ConditionState("Ready", "False", pending[0].reason, pending[0].message)
     if problem:
         degraded = ConditionState("Degraded", "True", problem.reason, problem.message)
         ready = ConditionState("Ready", "False", problem.reason, problem.message)
@@ -63,6 +68,8 @@ def build_status(
         next_schedule_time=next_run_time(observed, timetable),
         last_backup=_backup_summary(last) if last else None,
         held_backups=_held_summaries(observed) or None,
+        recovery_windows=windows or None,
+        last_replay_test=last_test_result(observed),
         checked_store=checked_store(observed),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
@@ -80,6 +87,7 @@ def build_invalid_status(observed: Observation, cause: str) -> EtcdBackupSchedul
         "phase": "Invalid",
         "message": message,
         "next_schedule_time": None,
+        "recovery_windows": recovery_windows(observed) or None,
         "conditions": _conditions(observed, up_to_date, degraded, ready),
     }
     return observed.schedule.status.model_copy(update=update)
@@ -146,7 +154,7 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
     if blocked := next((backup for backup in observed.backups if backup.deletion_blocked), None):
         message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
         return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
-    if not observed.has_cluster:
+    if observed.cluster_spec is None:
         message = (
             f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
             "recreate this schedule with another spec.clusterRef."

@@ -48,8 +48,8 @@ class StoredBackup:
 def select_latest(backups: Sequence[StoredBackup]) -> BackupManifest | Failed:
     """Return the latest backup, or why the user must choose. `backups` is sorted oldest first.
 
-    Like a schedule, this skips safety snapshots and backups that failed their test restore. It never skips a backup
-    that is unreadable or damaged, because the user would lose that backup's writes without being told.
+    Like a schedule, this skips safety snapshots, results of a replay, and backups that failed their test restore. It
+    never skips a backup that is unreadable or damaged, because the user would lose its writes without being told.
     """
     candidates = [backup for backup in backups if not _is_skipped(backup.manifest)]
     manifests = {backup.name: backup.manifest for backup in candidates if backup.manifest}
@@ -73,7 +73,9 @@ def select_latest(backups: Sequence[StoredBackup]) -> BackupManifest | Failed:
 
 
 def _is_skipped(manifest: BackupManifest | None) -> bool:
-    return manifest is not None and (manifest.safety_snapshot or bool(manifest.verification_error))
+    return manifest is not None and bool(
+        manifest.safety_snapshot or manifest.replayed_from or manifest.verification_error
+    )
 
 
 def _ambiguous(message: str) -> Failed:

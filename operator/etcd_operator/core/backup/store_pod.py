@@ -1,18 +1,20 @@
 """Builds and follows the pods that need only a backup store, such as one that tests it or lists its backups."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import Any
 
 from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import CustomResource
-from etcd_operator.api.store import Store
+from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
-from etcd_operator.core.helper.protocol import Failed, Succeeded
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
-from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status
+from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status, task_containers
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
@@ -23,6 +25,7 @@ from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.steps import ApplyPolicy, Create, Delete, Step
 
 STORE_CONTAINER = "store"
+RESTARTS_BEFORE_NEW_REPLAY = 3
 #: The seconds between reconciles while a pod has no result. No watch reports the Events that explain a delay.
 STORE_POD_POLL_SECONDS = 15.0
 #: Ends a pod that hangs, for example on a volume. A controller then creates another.
@@ -60,6 +63,7 @@ class StoreTask:
     arguments: Sequence[str]
     settings: HelperSpec
     access: AccessSpec | None
+    deadline_seconds: int = _DEADLINE_SECONDS
 
     @property
     def id(self) -> str:
@@ -73,9 +77,13 @@ class StoreTask:
         access = self.access.model_dump(mode="json") if self.access else None
         return digest({"settings": self.settings.model_dump(mode="json"), "access": access})
 
+    def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
+        """Return the access with the volumes that the containers need, and the containers in their order."""
+        return access, [store_container(access, image, STORE_CONTAINER, *self.arguments)]
+
     def build_pod(self, image: str, metadata: Manifest, **spec: object) -> Manifest:
         """Build the pod. `metadata` and `spec` are further fields."""
-        access = store_access(self.store, f"store-check-{self.id}")
+        access, containers = self.build_containers(store_access(self.store, f"store-check-{self.id}"), image)
         labels = {**access.labels, STORE_POD_LABEL: self.name}
         annotations = {**metadata.get("annotations", {}), SETTINGS_DIGEST: self.settings_digest}
         pod = helper_pod(
@@ -88,7 +96,7 @@ class StoreTask:
                 "volumes": list(access.volumes),
                 **spec,
             },
-            containers=[store_container(access, image, STORE_CONTAINER, *self.arguments)],
+            containers=containers,
         )
         pod = apply_settings(pod, self.settings)
         if access.service_account:
@@ -137,8 +145,8 @@ class StoreRun:
             return None
         if isinstance(status := helper_status(pod), Succeeded | Failed):
             return status
-        last_exit = pod.container(STORE_CONTAINER).last_exit
-        return container_failure(last_exit) if last_exit else None
+        exits = (container.last_exit for container in reversed(task_containers(pod)))
+        return next((container_failure(state) for state in exits if state and state.exit_code), None)
 
     def describe_problem(self, now: datetime) -> str:
         """Return why the task has not succeeded, or "" if it has or is proceeding normally."""
@@ -154,35 +162,65 @@ class StoreRun:
             return self._create() if self.image else ()
         if isinstance(self.result, Succeeded):
             return ()
-        is_usable = self._current_pod and not self.pod.is_finished
+        is_interrupted = isinstance(self.result, Failed) and self.result.code == ErrorCode.REPLAY_INTERRUPTED
+        # The kubelet's delay between restarts limits how often a new pod downloads the base.
+        restarts = sum(container.restart_count for container in task_containers(self.pod))
+        must_begin_again = is_interrupted and restarts >= RESTARTS_BEFORE_NEW_REPLAY
+        is_usable = self._current_pod and not self.pod.is_finished and not must_begin_again
         has_current_settings = self.pod.annotations.get(SETTINGS_DIGEST) == self.task.settings_digest
         return () if is_usable and has_current_settings else self.cleanup_steps()
 
     def cleanup_steps(self) -> tuple[Step, ...]:
         """Delete the pod and its NetworkPolicy."""
-        if self.pod is None or self.pod.is_terminating:
-            return ()
-        return self._delete_policy(), Delete(kind="Pod", name=self.pod.name, uid=self.pod.uid)
+        return delete_store_pod(self.pod)
 
     def _create(self) -> tuple[Step, ...]:
-        owner = self.owner
-        reference = {"apiVersion": owner.api_version, "kind": owner.kind, "name": owner.metadata.name}
-        metadata = {
-            "namespace": owner.metadata.namespace,
-            "annotations": {HELPER_FOR: f"{owner.kind}/{owner.metadata.name}"},
-            "ownerReferences": [{**reference, "uid": owner.metadata.uid, "controller": True}],
-        }
+        metadata = owned_metadata(self.owner)
         pod = self.task.build_pod(
-            self.image, metadata, restartPolicy="OnFailure", activeDeadlineSeconds=_DEADLINE_SECONDS
+            self.image, metadata, restartPolicy="OnFailure", activeDeadlineSeconds=self.task.deadline_seconds
         )
         policy = self.task.build_policy(metadata)
         # A policy can remain from a pod that was rejected. It must not apply to a pod with other containers.
-        return ApplyPolicy(manifest=policy) if policy else self._delete_policy(), Create(manifest=pod)
-
-    def _delete_policy(self) -> Step:
-        return Delete(kind="NetworkPolicy", name=self.task.name, is_optional=True)
+        return ApplyPolicy(manifest=policy) if policy else _delete_policy(self.task.name), Create(manifest=pod)
 
 
-def store_pod_name(owner: CustomResource) -> str:
-    """Return the name of the pod that a controller runs for an object."""
-    return f"{owner.metadata.name}-{owner.metadata.uid[:8]}-store"
+def delete_store_pod(pod: Pod | None) -> tuple[Step, ...]:
+    """Delete the pod of a `StoreTask` and its NetworkPolicy, if the pod exists."""
+    if pod is None or pod.is_terminating:
+        return ()
+    return _delete_policy(pod.name), Delete(kind="Pod", name=pod.name, uid=pod.uid)
+
+
+def _delete_policy(name: str) -> Step:
+    return Delete(kind="NetworkPolicy", name=name, is_optional=True)
+
+
+def store_pod_name(owner: CustomResource, task: str = "store") -> str:
+    """Return the name of the pod that a controller runs for an object. It is short enough for a label."""
+    return f"{owner.metadata.name[:42]}-{owner.metadata.uid[:8]}-{task}"
+
+
+def owned_metadata(owner: CustomResource) -> Manifest:
+    """Return the metadata, without a name, of a helper object whose changes requeue its owner."""
+    reference = {"apiVersion": owner.api_version, "kind": owner.kind, "name": owner.metadata.name}
+    return {
+        "namespace": owner.metadata.namespace,
+        "annotations": {HELPER_FOR: f"{owner.kind}/{owner.metadata.name}"},
+        "ownerReferences": [{**reference, "uid": owner.metadata.uid, "controller": True}],
+    }
+
+
+def restore_source_in(store: Store, result: Mapping[str, Any]) -> RestoreSource:
+    """Return the backup whose manifest a pod has reported.
+
+    The recipients are left out. Anyone who can write to the store could add a key for the safety snapshot.
+    """
+    return RestoreSource(
+        location=BackupLocation(store=store, name=result["name"]),
+        time=result["started_at"],
+        revision=result["revision"],
+        keys=result["keys"],
+        sha256=result["snapshot_sha256"],
+        etcd_version=result["etcd_version"],
+        snapshot_bytes=result["snapshot_bytes"],
+    )

@@ -9,7 +9,7 @@ from copy import deepcopy
 from decimal import ROUND_CEILING, Decimal
 
 from etcd_operator.api.units import parse_quantity
-from etcd_operator.core.helper.pod import pod_of
+from etcd_operator.core.helper.pod import HELPER_KINDS, pod_of
 from etcd_operator.core.kube.names import CUSTOM_RESOURCES, TASK_CONTAINERS, Manifest
 
 #: The smallest step of each resource, in cores and bytes, and its suffix in a quantity.
@@ -18,7 +18,7 @@ _UNITS = {"cpu": (Decimal("0.001"), "m"), "memory": (Decimal(1), "")}
 
 def has_default_resources(manifest: Manifest) -> bool:
     """Return whether the object is a helper pod or Job whose resources the operator chose."""
-    if manifest["kind"] not in ("Pod", "Job"):
+    if manifest["kind"] not in HELPER_KINDS:
         return False
     annotations = pod_of(manifest)["metadata"].get("annotations", {})
     return TASK_CONTAINERS in annotations and CUSTOM_RESOURCES not in annotations

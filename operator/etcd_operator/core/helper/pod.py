@@ -21,6 +21,8 @@ from etcd_operator.core.kube.pod_security import restricted_container
 from etcd_operator.core.kube.views import KubeObject
 
 AGENT_COMMAND = ("python3", "-m", "etcd_operator.agent")
+#: The kinds of objects that can be or create helper pods.
+HELPER_KINDS = ("Pod", "Job", "Deployment")
 
 
 class Purpose(StrEnum):
@@ -48,13 +50,15 @@ class Purpose(StrEnum):
     MIGRATION_VERIFY = "migration-verify"
     #: Configures the kube-apiserver on a control plane node. Task: the digest of the kube-apiserver settings.
     NODE_AGENT = "node-agent"
+    #: Records every revision for a schedule. Task: the name of the schedule.
+    RECORDER = "recorder"
     #: Performs a quorum recovery on one member's data. Task: an identifier of the recovery and its stage.
     RECOVERY = "recovery"
     #: Serves a backup from a volume to the RESTORE pods. Task: the ID of the new data directory.
     RELAY = "relay"
     #: Restores a backup into a new data directory on a member's volume. Task: that directory's ID and the claim's UID.
     RESTORE = "restore"
-    #: Tests a backup store or lists its backups. Task: a digest of the store and the agent's arguments.
+    #: Tests a backup store, lists its backups, or replays its segments. Task: a digest of the inputs.
     STORE = "store"
     #: Receives a snapshot file from the kubectl plugin. Task: the SHA-256 digest of the file.
     UPLOAD = "upload"
@@ -135,8 +139,8 @@ def loopback_tls(folder: str) -> tuple[str, ...]:
 
 
 def pod_of(manifest: Manifest) -> Manifest:
-    """Return the pod template of a Job, or a pod itself."""
-    return manifest["spec"]["template"] if manifest["kind"] == "Job" else manifest
+    """Return the pod template of a Job or a Deployment, or a pod itself."""
+    return manifest if manifest["kind"] == "Pod" else manifest["spec"]["template"]
 
 
 def with_pull_secrets(manifest: Manifest, names: Sequence[str]) -> Manifest:
@@ -144,7 +148,7 @@ def with_pull_secrets(manifest: Manifest, names: Sequence[str]) -> Manifest:
 
     The kubelet skips a Secret that does not exist in the pod's namespace.
     """
-    if not names or manifest["kind"] not in ("Pod", "Job") or PURPOSE_LABEL not in KubeObject(manifest).labels:
+    if not names or manifest["kind"] not in HELPER_KINDS or PURPOSE_LABEL not in KubeObject(manifest).labels:
         return manifest
     result = deepcopy(manifest)
     secrets = pod_of(result)["spec"].setdefault("imagePullSecrets", [])

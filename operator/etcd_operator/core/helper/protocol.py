@@ -26,10 +26,12 @@ NAME_VARIABLE: Final = "BACKUP_NAME"
 PROXY_CREDENTIALS_VARIABLE: Final = "PROXY_CREDENTIALS"
 #: `ImportOptions` as JSON. If it is set, `NAME_VARIABLE` is the path of a snapshot file.
 IMPORT_VARIABLE: Final = "BACKUP_IMPORT"
-#: An `agent.backup.save.Task` as JSON.
+#: An `agent.backup.save.Task`, or a task from `core.continuous.protocol`, as JSON.
 TASK_VARIABLE: Final = "BACKUP_TASK"
 #: The UID of the EtcdBackup whose data to delete.
 UID_VARIABLE: Final = "BACKUP_UID"
+#: A `core.continuous.protocol.PruneTask` as JSON, if segments are deleted with the backup.
+PRUNE_VARIABLE: Final = "BACKUP_PRUNE"
 #: An `agent.restore.relay.Relay` as JSON.
 RELAY_VARIABLE: Final = "BACKUP_RELAY"
 #: The mounted Secret with age identities as JSON: its name in `secret`, and its directory in `folder`.
@@ -38,6 +40,11 @@ IDENTITY_VARIABLE: Final = "BACKUP_IDENTITY"
 #: The agent's exit codes after a failure. A Job retries only after `EXIT_RETRYABLE`.
 EXIT_RETRYABLE: Final = 1
 EXIT_PERMANENT: Final = 3
+
+#: The temporary etcd of a test restore or a replay, and the names of its snapshot and certificates in their folder.
+SCRATCH_ADDRESS: Final = "127.0.0.1:2379"
+SCRATCH_SNAPSHOT: Final = "snapshot.db"
+SCRATCH_TLS: Final = "tls"
 
 #: The port on which an agent reports its progress. See `agent.common.progress`.
 PROGRESS_PORT: Final = 8082
@@ -66,10 +73,13 @@ class ErrorCode(StrEnum):
     MANIFEST_UNREADABLE = "ManifestUnreadable"
     NOT_A_SNAPSHOT = "NotASnapshot"
     QUOTA_EXCEEDED = "QuotaExceeded"
+    REPLAY_INTERRUPTED = "ReplayInterrupted"
+    SEGMENT_DAMAGED = "SegmentDamaged"
     SOURCE_ALARM = "SourceAlarm"
     SOURCE_CHANGED = "SourceChanged"
     STORE_ERROR = "StoreError"
     TARGET_NOT_FENCED = "TargetNotFenced"
+    TARGET_NOT_RECOVERABLE = "TargetNotRecoverable"
     VERIFICATION_FAILED = "VerificationFailed"
     WRONG_CLUSTER = "WrongCluster"
     UNKNOWN = "Unknown"

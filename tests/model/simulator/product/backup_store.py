@@ -1,12 +1,13 @@
 """A simulated object store, which the real agent code writes to and deletes from."""
 
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal
 
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
+from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.backup.metadata import BackupManifest
 from model.simulator.restores import Backup, Backups
 
@@ -113,7 +114,20 @@ class ObjectStore:
 
     async def list(self) -> dict[str, datetime]:
         self._connect(is_write=False)
-        return {name: self._written_at[name] for name in self._objects}
+        return {name: self._written_at[name] for name in self._objects if "/" not in name}
+
+    async def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
+        self._connect(is_write=False)
+        yield [name.removeprefix(f"{folder}/") for name in self.segment_names() if name.startswith(f"{folder}/")]
+
+    def segment_names(self) -> Sequence[str]:
+        return [name for name in self._objects if "/" in name]
+
+    def damage(self, name: str) -> None:
+        self._objects[name] += b"?"
+
+    def content_of(self, snapshot: bytes) -> Backup:
+        return self._snapshots[hashlib.sha256(snapshot).hexdigest()]
 
     def _complete(self, manifest: BackupManifest) -> None:
         content = self._snapshots[manifest.snapshot_sha256]
@@ -130,3 +144,9 @@ class ObjectStore:
             raise StoreError("The request to the store timed out.")
         if is_write and self._is_read_only:
             raise StoreError("The store denied access.")
+
+
+async def no_blocks() -> AsyncGenerator[Block, None]:
+    blocks: tuple[Block, ...] = ()
+    for block in blocks:
+        yield block

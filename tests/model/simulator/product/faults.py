@@ -36,6 +36,20 @@ class Faults:
             self._world.kubernetes.nodes.unschedulable.add(f"{cluster}-{ordinal}")
             self._world.store.delete("Pod", f"{cluster}-{ordinal}")
 
+    def kill_recorders(self) -> None:
+        for pod in self._world.recorders.pods():
+            self._world.store.delete("Pod", pod["metadata"]["name"])
+
+    def compact_behind_recorder(self, cluster: str) -> None:
+        """Freeze the recorders while the cluster accepts writes, and then compact its history."""
+        world = self._world
+        if world.recorders.pods():
+            world.recorders.hang = True
+            world.run(6, seconds=20)
+            if leader := world.leader(cluster):
+                world.recorders.compacted[leader.data.cluster_id] = leader.data.revision
+            world.recorders.hang = False
+
     def hang_helper_pods(self) -> None:
         """Stop the progress of backup Jobs, staging pods, and the running pods of a migration."""
         world = self._world

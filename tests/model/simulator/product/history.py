@@ -58,6 +58,10 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a deleted stored backup": lambda scene: len(scene.world.bucket.history) > len(scene.world.bucket.backups),
     "a locked backup": lambda scene: any("lockedUntil" in raw.get("status", {}) for raw in scene.objects("EtcdBackup")),
     "a completed restore": lambda scene: scene.names("EtcdRestore", "Completed"),
+    "a recovery window": lambda scene: any(
+        "recoveryWindows" in raw.get("status", {}) for raw in scene.objects("EtcdBackupSchedule")
+    ),
+    "a replayed backup": lambda scene: any(item.manifest.replayed_from for item in scene.world.bucket.history),
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
     "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
     "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",

@@ -3,11 +3,9 @@
 The pods run the agent's real programs. Only etcd's responses and the clock are replaced.
 """
 
-import asyncio
 import json
-from collections.abc import AsyncGenerator, Coroutine, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import redirect_stdout
+from collections.abc import Coroutine, Mapping
+from contextlib import redirect_stdout, suppress
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
@@ -19,21 +17,23 @@ from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
 from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, PRUNE_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
 from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.applied import live_puts
 from model.simulator.etcd import Etcd
 from model.simulator.kubernetes import RUN_BY, owner_reference
-from model.simulator.product.backup_store import ObjectStore
+from model.simulator.product.backup_store import ObjectStore, no_blocks
+from model.simulator.product.continuous import Replays, run_async
 from model.simulator.restores import Backup
 from model.simulator.store import Store
 from support.helpers import agent_error, agent_result
@@ -68,7 +68,8 @@ class KeyReader:
 class Jobs:
     """Runs every Job. A pod starts in one pass and finishes in the next."""
 
-    def __init__(self, store: Store, etcd: Etcd, bucket: ObjectStore) -> None:
+    def __init__(self, store: Store, etcd: Etcd, bucket: ObjectStore, replays: Replays) -> None:
+        self._replays = replays
         self._store = store
         self._etcd = etcd
         self._bucket = bucket
@@ -98,13 +99,14 @@ class Jobs:
             return
         if pod.get("status", {}).get("phase") == "Succeeded":
             return
-        (container,) = _containers(pod)
+        container = _containers(pod)[-1]
         state: Manifest = {"running": {}}
         phase = "Running"
         if not self.hang:
-            report = self._run_agent(container)
-            state = {"terminated": {"exitCode": int("error" in report), "message": json.dumps(report)}}
-            phase = "Running" if "error" in report else "Succeeded"
+            with suppress(TimeoutError):  # A replay waits for a segment.
+                report = self._run_agent(container)
+                state = {"terminated": {"exitCode": int("error" in report), "message": json.dumps(report)}}
+                phase = "Running" if "error" in report else "Succeeded"
         if (status := _pod_status(pod, phase, {container["name"]: state})) != pod.get("status"):
             pod["status"] = status
             self._store.touch(pod)
@@ -172,18 +174,25 @@ class Jobs:
             work = check(self._bucket, environment[NAME_VARIABLE], needs_deletion=needs_deletion)
         elif container["command"][-1] == "find-latest":
             work = find_latest(self._bucket)
-        elif container["command"][-1] == "remove":
-            work = remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])
+        elif "replay" in container["command"]:
+            work = self._replays.run(container)
+        elif container["command"][-1] in ("remove", "prune"):
+            work = self._remove(environment)
         else:
             task = save.Task(**json.loads(environment[TASK_VARIABLE]) | {"certificate": ""})
             work = save.save(task, self._bucket, cast(EtcdClient, None), Progress())
         clock = SimpleNamespace(now=lambda zone: self._store.now)
-        # A Job can finish between two writes of a reconcile, while this thread's event loop is running.
-        with patch.multiple(save, find_source=self._find_source, datetime=clock), ThreadPoolExecutor(1) as thread:
+        with patch.multiple(save, find_source=self._find_source, datetime=clock):
             try:
-                return agent_result(thread.submit(asyncio.run, work).result() or {})
+                return agent_result(run_async(work) or {})
             except AgentError as error:
                 return agent_error(str(error), retryable=error.retryable, code=error.code)
+
+    async def _remove(self, environment: Mapping[str, str]) -> dict[str, Any]:
+        result = await remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])
+        if PRUNE_VARIABLE in environment and result["deleted"]:
+            await prune(PruneTask(**json.loads(environment[PRUNE_VARIABLE])), self._bucket)
+        return result
 
     async def _find_source(
         self, client: EtcdClient, members: Mapping[str, Endpoint], *, cluster_id: str, **_: Any
@@ -232,14 +241,8 @@ class Jobs:
             hash=None,
             first=file,
             total=len(file),
-            chunks=_no_blocks(),
+            chunks=no_blocks(),
         )
-
-
-async def _no_blocks() -> AsyncGenerator[Block, None]:
-    blocks: tuple[Block, ...] = ()
-    for block in blocks:
-        yield block
 
 
 def _containers(pod: Manifest) -> list[Manifest]:

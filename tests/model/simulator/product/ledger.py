@@ -36,6 +36,10 @@ class Ledger:
     acknowledged_at: dict[str, datetime] = field(default_factory=dict)
     #: All keys that an EtcdCluster with this name ever acknowledged.
     written_to: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    #: The keys that a client has deleted.
+    wiped_keys: set[str] = field(default_factory=set)
+    #: The keys that were acknowledged, by etcd cluster ID.
+    written_in: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: The keys that an EtcdCluster with this name must serve, and those that a tenant's API server must see.
     of_cluster: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     of_tenant: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))

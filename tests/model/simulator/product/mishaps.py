@@ -158,6 +158,11 @@ def _restore_foreign_data(*, is_import: bool) -> Action:
     return act
 
 
+def _damage_segment(scene: Scene) -> None:
+    if names := scene.world.bucket.segment_names():
+        scene.world.bucket.damage(scene.random.choice(names))
+
+
 MISHAPS: dict[str, Action] = {
     "the operator is down": lambda scene: scene.world.faults.stop_operator(),
     "the operator's clock is wrong": lambda scene: scene.world.faults.set_operator_clock(
@@ -172,6 +177,9 @@ MISHAPS: dict[str, Action] = {
         frozenset({f"{scene.cluster}-{number}" for number in scene.random.sample(range(3), 2)})
     ),
     "DNS fails": _fail_dns,
+    "a recorder is killed": lambda scene: scene.world.faults.kill_recorders(),
+    "a recorder misses a compaction": lambda scene: scene.world.faults.compact_behind_recorder(scene.cluster),
+    "a segment is damaged": _damage_segment,
     "a quota allows no more claims": _fill_claim_quota,
     "a member's volume is replaced": lambda scene: scene.world.user.request_new_volume(scene.any_member()),
     "a member cannot read its files": lambda scene: scene.world.faults.deny_access(scene.any_member()),

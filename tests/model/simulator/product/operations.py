@@ -6,16 +6,19 @@ To add a feature to the generator, add an `Operation` here, or a mishap in `mish
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import lru_cache
 from random import Random
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.migration import CANCELABLE_PHASES
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import DEFRAGMENT, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
+from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.product.promises import PUBLIC_PREFIX, READER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, STORE, ClientCA, overrides_for
@@ -179,7 +182,8 @@ def _have_backup(scene: Scene) -> None:
 
 def _have_scheduled_backups(scene: Scene) -> None:
     keep_last = scene.random.choice([1, 2])
-    scene.world.user.schedule(scene.cluster, keep_last, encrypted=scene.chance(0.2))
+    fields = {"continuous": {"enabled": scene.chance(0.4)}, "verify": scene.random.choice(["Checksum", "Restore"])}
+    scene.world.user.schedule(scene.cluster, keep_last, encrypted=scene.chance(0.2), **fields)
     scene.world.run(1)
     scene.world.wait_for_scheduled_backups(keep_last)
 
@@ -196,6 +200,24 @@ def choose_backup(scene: Scene) -> Manifest:
 
 def _restore(scene: Scene) -> None:
     scene.world.user.restore(scene.new_name("restore"), choose_backup(scene), safetySnapshot=scene.chance(0.7))
+
+
+def _have_recording(scene: Scene) -> None:
+    user, name = scene.world.user, f"{scene.cluster}-auto"
+    user.schedule(scene.cluster, 2, encrypted=scene.chance(0.2))
+    user.edit("EtcdBackupSchedule", name, continuous={"enabled": True})
+    scene.world.run(10, seconds=3)
+
+
+def _recover_point_in_time(scene: Scene) -> None:
+    """The target can be in a gap, before the first window, or in the future."""
+    world, leader = scene.world, scene.world.leader(scene.cluster)
+    time = world.now - timedelta(seconds=scene.random.choice([-60, 2, 15, 45, 1900]))
+    revision = max((leader.data.revision if leader else 0) - scene.random.choice([0, 3, 30]), 1)
+    target = scene.random.choice([{"time": timestamp(time)}] * 3 + [{"revision": revision}, {"latest": True}])
+    sources: list[Manifest] = [{"scheduleRef": {"name": f"{scene.cluster}-auto"}}, {"location": {"store": STORE}}]
+    source = scene.random.choice(sources)
+    world.user.restore(scene.new_name("restore"), source, recoveryTarget=target, safetySnapshot=scene.chance(0.7))
 
 
 def _have_restore(scene: Scene) -> None:
@@ -371,6 +393,16 @@ OPERATIONS: dict[str, Operation] = {
         start=_restore,
         revert=_delete_unfinished("EtcdRestore"),
         is_active=lambda scene: scene.names("EtcdRestore", "Snapshotting", "Staging", "Stopping", "Starting"),
+    ),
+    "point-in-time recovery": Operation(
+        prepare=_have_recording,
+        start=_recover_point_in_time,
+        revert=_delete_unfinished("EtcdRestore"),
+        is_active=lambda scene: any(
+            "recoveryTarget" in raw["spec"]
+            and raw.get("status", {}).get("phase") not in (None, *FINISHED_RESTORE_PHASES)
+            for raw in scene.objects("EtcdRestore")
+        ),
     ),
     "rollback": Operation(
         prepare=_have_restore,

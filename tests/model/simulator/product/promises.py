@@ -6,12 +6,17 @@ whether that status is true.
 
 from collections import defaultdict
 from collections.abc import Iterable, Set
-from datetime import timedelta
+from datetime import datetime, timedelta
 
+from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.apiserver.identity import client_secret_of
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
+from etcd_operator.core.continuous.segments import Recording, segment_folder
+from etcd_operator.core.continuous.windows import Base, find_windows
 from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
@@ -49,6 +54,7 @@ class Promises:
 
     def __init__(self, world: ProductWorld) -> None:
         self._world = world
+        world.replays.on_result = self._check_replay
         self._ledger = world.ledger
         #: By the ID of a restored etcd cluster, the request for which its data was staged.
         self._staged_for: dict[int, RestoreRequest | None] = {}
@@ -283,6 +289,7 @@ class Promises:
             "EtcdCluster": self._check_ready_cluster,
             "ApiServerBinding": self._check_ready_binding,
             "EtcdBackup": self._check_ready_backup,
+            "EtcdBackupSchedule": self._check_ready_schedule,
             "EtcdRestore": self._check_ready_restore,
             "EtcdMigration": self._check_ready_migration,
         }
@@ -306,6 +313,34 @@ class Promises:
                 in_use = (data for path, data in volume.directories.items() if path.rpartition("/")[2] == directory)
                 is_intact = any(data.log and not data.unreadable for data in in_use)
                 require(4, not is_intact, f"{member['name']} has intact data, but is reported as {member['reason']}")
+
+    def _check_ready_schedule(self, raw: Manifest) -> None:
+        """The store has a base and segments for the start of a window that is open."""
+        name, bucket = raw["metadata"]["name"], self._world.bucket
+        windows = [window for window in raw["status"].get("recoveryWindows", ()) if "end" not in window]
+        if raw["spec"]["continuous"]["enabled"] and raw["status"]["phase"] == "Active":
+            require(2, windows, f"{name} is Ready, but has no open window")
+        recording = Recording().with_files(
+            file.removeprefix(f"{segment_folder(name)}/") for file in bucket.segment_names()
+        )
+        bases = [Base.of(backup.manifest) for key, backup in bucket.backups.items() if parse_schedule_name(key) == name]
+        for window in windows:
+            start = datetime.fromisoformat(window["start"])
+            stored = [item for item in find_windows(bases, recording) if item.timeline.endswith(window["clusterID"])]
+            is_recent = self._world.now - start < timedelta(seconds=2 * IDLE_SEGMENT_SECONDS)
+            require(2, is_recent or any(item.start <= start <= item.end for item in stored), f"{name} lacks {window}")
+
+    def _check_replay(self, task: ReplayTask, cluster_id: str, keys: Set[str]) -> None:
+        """A recovery to a time has the writes before it, apart from the recorder's tolerance, and no later ones."""
+        if (time := task.target.time) is None:
+            return
+        written_at = {key: self._ledger.acknowledged_at[key] for key in self._ledger.written_in[cluster_id]}
+        later = {key for key, at in written_at.items() if at > time and key in keys}
+        require(1, not later, f"the replay to {time} has the later {_some(later)}")
+        tolerance = timedelta(milliseconds=MAX_DELAY_MS)
+        missing = {key for key, at in written_at.items() if at < time - tolerance and key not in keys}
+        lost = missing - self._ledger.wiped_keys
+        require(1, not lost, f"the replay to {time} lacks {_some(lost)}")
 
     def _check_ready_cluster(self, raw: Manifest) -> None:
         name = raw["metadata"]["name"]

@@ -146,7 +146,7 @@ class User:
             case "EtcdBackup" if raw["spec"]["deletionPolicy"] == "Retain":
                 self._ledger.deletable_backups.discard(name)
             case "EtcdBackupSchedule":
-                keep_last = raw["spec"]["retention"]["keepLast"]
+                keep_last = raw["spec"]["retention"].get("keepLast", 1)
                 self._ledger.fewest_backups[cluster] = min(
                     keep_last, self._ledger.fewest_backups.get(cluster, keep_last)
                 )
@@ -229,6 +229,7 @@ class User:
     def delete_all_keys(self, cluster: str) -> None:
         if (leader := self._world.leader(cluster)) and self._world.etcd.passes_readiness(leader):
             self._ledger.give_up(leader.data.keys)
+            self._ledger.wiped_keys |= leader.data.keys
             self._world.etcd.append(leader, DELETE_ALL)
 
     def add_root_user(self, cluster: str, name: str) -> None:
@@ -255,10 +256,10 @@ class User:
             }
             self._store.create({"apiVersion": API_VERSION, "kind": kind, "metadata": exported, "spec": live["spec"]})
 
-    def schedule(self, cluster: str, keep_last: int, *, encrypted: bool = False) -> None:
+    def schedule(self, cluster: str, keep_last: int, *, encrypted: bool = False, **fields: Any) -> None:
         name = f"{cluster}-auto"
         spec = {"schedule": f"*/{SCHEDULE_MINUTES} * * * *", "retention": {"keepLast": keep_last}}
-        self.create("EtcdBackupSchedule", name, {**_backup_spec(name, encrypted=encrypted), **spec})
+        self.create("EtcdBackupSchedule", name, {**_backup_spec(name, encrypted=encrypted), **spec, **fields})
 
     def restore(self, name: str, source: Manifest, **fields: Any) -> None:
         """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""

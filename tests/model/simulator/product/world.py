@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from etcd_operator.api.migration import MIGRATION_LABEL
+from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.etcd import Data, Etcd, Process, Volume
@@ -18,6 +19,7 @@ from model.simulator.migration_pods import ClientWithSource, MigrationPods, Sour
 from model.simulator.operator import Operator
 from model.simulator.product.api_servers import ApiServer
 from model.simulator.product.backup_store import ObjectStore
+from model.simulator.product.continuous import Recorders, Replays
 from model.simulator.product.jobs import Jobs
 from model.simulator.product.ledger import Ledger
 from model.simulator.product.work_queue import WorkQueue
@@ -72,7 +74,9 @@ class ProductWorld:
         self.etcd = Etcd()
         self.kubernetes = Controllers(self.store, self.etcd, self._clock)
         self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
-        self.jobs = Jobs(self.store, self.etcd, self.bucket)
+        self.recorders = Recorders(self.kubernetes, self.bucket)
+        self.replays = Replays(self.kubernetes, self.bucket)
+        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.replays)
         self.source = Source(version="3.6.16", values=["/source/0"])
         self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)
         self.kubernetes.sync_migration_pod = self.migration_pods.sync
@@ -83,6 +87,7 @@ class ProductWorld:
         self.operator = Operator(self.store, self.etcd, self._clock, self._run_kubernetes)
         self.operator.new_etcd_client = partial(ClientWithSource, self.source)
         self.operator.backup_progress = self.jobs.progress
+        self.operator.recorder_report = self.recorders.report
         self.operator.restart()
         self.queue = WorkQueue(self.operator, self.store)
         self.is_operator_down = False
@@ -108,6 +113,7 @@ class ProductWorld:
         self._run_kubernetes()
         if self.steps % _STEPS_PER_WRITE == 0:
             self._write()
+            self.recorders.run()
         return [] if self.is_operator_down else self.queue.run()
 
     def run(self, steps: int, seconds: float = 1.0) -> None:
@@ -138,6 +144,7 @@ class ProductWorld:
             api_server.run()
         for observer in self.observers:
             observer()
+        self.recorders.run()
         self.jobs.run()
 
     def _release_volume(self, manifest: Manifest) -> None:
@@ -171,6 +178,7 @@ class ProductWorld:
         if not self.etcd.put(process, key):
             return ""
         self.ledger.acknowledged_at[key] = self.now
+        self.ledger.written_in[hex_id(process.data.cluster_id)].add(key)
         if (cluster := cluster_of(process.name)) in CLUSTERS:
             self.ledger.of_cluster[cluster].add(key)
             self.ledger.written_to[cluster].add(key)

@@ -487,8 +487,7 @@ def test_unexpected_data_is_not_ready_until_accepted(observed: Observation, acce
 
 def test_adopted_volumes_from_the_requested_backup_are_ready() -> None:
     observed = adopted_with_backup_in_spec()
-    source = observed.cluster.spec.bootstrap.from_
-    assert source is not None
+    source = observed.cluster.spec.bootstrap
     observed = annotated(observed, "claims", "data-a-0", restore_history=bootstrap_history_entry(source))
     assert ready_condition(make_state(observed), Outcome(plan=Plan())).status == "True"
 

@@ -1,21 +1,19 @@
 """Tests for the restorability check that EtcdRestore and EtcdCluster share."""
 
 import asyncio
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.restore import RestoreSource
-from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.kube.client import Kube
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of, version_problem
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
 from support.builders import etcd_cluster
 from support.fakes.api import Api
+from support.fakes.context import make_context
 
 FAILED = {"type": "Failed", "status": "True", "reason": "Failed", "message": "the bucket does not exist"}
 FAILED |= {"lastTransitionTime": "2026-11-21T08:59:00Z"}
@@ -60,7 +58,7 @@ def test_bootstrap_uses_same_restorability_check(status: dict[str, Any] | None) 
     expected: RestoreSource | Problem = not_found_problem("EtcdBackup", "old")
     if status is not None:
         expected = restore_source_of(EtcdBackup.model_validate(api.put(manifest(**status))))
-    observer = RestoreObserver(cast(Kube, api), cast(EtcdClient, SimpleNamespace()))
+    observer = RestoreObserver(make_context(api))
     result = asyncio.run(observer.resolve_backup(etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})))
     if isinstance(expected, Problem):
         assert result == (None, expected)

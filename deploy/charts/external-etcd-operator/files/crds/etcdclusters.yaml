@@ -2273,6 +2273,17 @@ spec:
                       message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name
                         the backup
                       rule: '!has(self.decryption) || has(self.from)'
+                    - fieldPath: .from.location
+                      message: must specify exactly one of name or snapshot
+                      rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.location) || has(self.from.location.name)
+                        || has(self.from.location.snapshot)
+                    - fieldPath: .from.scheduleRef
+                      message: requires spec.bootstrap.recoveryTarget. To start from one of the schedule's backups,
+                        use backupRef
+                      rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.scheduleRef)
+                    - fieldPath: .recoveryTarget
+                      message: requires spec.bootstrap.from with a schedule, a store, or a backup of a schedule
+                      rule: '!has(self.recoveryTarget) || has(self.from) && (!has(self.from.location) || !has(self.from.location.snapshot))'
                   properties:
                     from:
                       description: |-
@@ -2281,8 +2292,9 @@ spec:
                         Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
                       type: object
                       x-kubernetes-validations:
-                        - message: must specify exactly one of location or backupRef
-                          rule: '[has(self.location), has(self.backupRef)].exists_one(isSet, isSet)'
+                        - message: must specify exactly one of location, backupRef or scheduleRef
+                          rule: '[has(self.location), has(self.backupRef), has(self.scheduleRef)].exists_one(isSet,
+                            isSet)'
                       properties:
                         location:
                           description: Location of a stored backup, for example from another Kubernetes cluster,
@@ -2292,7 +2304,7 @@ spec:
                             - store
                           x-kubernetes-validations:
                             - message: must specify exactly one of name or snapshot
-                              rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
+                              rule: '!has(self.name) || !has(self.snapshot)'
                           properties:
                             store:
                               description: Storage that contains the backup.
@@ -2650,6 +2662,41 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                        scheduleRef:
+                          description: An EtcdBackupSchedule in the same namespace. It requires spec.bootstrap.recoveryTarget.
+                          type: object
+                          required:
+                            - name
+                          properties:
+                            name:
+                              description: Name of the object.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                    recoveryTarget:
+                      description: Point in time to recover, from the segments of a schedule with spec.continuous.
+                        Immutable after bootstrap.
+                      type: object
+                      x-kubernetes-validations:
+                        - message: must specify exactly one of time, revision or latest
+                          rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
+                        - fieldPath: .latest
+                          message: must be true or omitted
+                          rule: '!has(self.latest) || self.latest'
+                      properties:
+                        time:
+                          description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                        revision:
+                          description: Recover all writes up to and including this etcd revision.
+                          type: integer
+                          minimum: 1
+                          maximum: 4611686018427387904
+                        latest:
+                          description: Set to true to recover all writes that were recorded.
+                          type: boolean
                     decryption:
                       description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
                         this field and the Secret.
@@ -3629,4 +3676,6 @@ spec:
               message: is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore
               rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))
                 == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from)) && (!has(self.spec.bootstrap)
-                || !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)'
+                || !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from &&
+                has(self.spec.bootstrap.recoveryTarget) == has(oldSelf.spec.bootstrap.recoveryTarget) && (!has(self.spec.bootstrap.recoveryTarget)
+                || self.spec.bootstrap.recoveryTarget == oldSelf.spec.bootstrap.recoveryTarget))'

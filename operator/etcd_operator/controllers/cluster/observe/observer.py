@@ -49,7 +49,7 @@ class Observer:
         self._placements = PlacementObserver(context.kube, allowed=not self._watch_namespaces, clock=context.clock)
         self._objects = ObjectObserver(context, self._placements)
         self._members = MemberObserver(context)
-        self._restores = RestoreObserver(context.kube, context.etcd)
+        self._restores = RestoreObserver(context)
         self._auth = AuthObserver(context.etcd)
 
     async def read_objects(self, raw: Manifest, previous: PreviousRead, *, refresh: bool = True) -> Inventory:
@@ -106,6 +106,7 @@ class Observer:
         )
         uses = await read_api_server_uses(self._kube, self._cache, self._settings, inventory, refresh=refresh)
         backup, backup_problem = await self._restores.resolve_backup(inventory.cluster)
+        replay = await self._restores.observe_replay(inventory.cluster, now)
         observed = Observation(
             at=now,
             local_time=self._clock.local_now(),
@@ -134,8 +135,9 @@ class Observer:
             agent_image=await self._images.name(),
             agent_pull_secrets=self._settings.agent_pull_secrets,
             is_backup_running=await is_backup_running(self._cache, inventory.names),
-            backup=backup,
-            backup_problem=backup_problem,
+            backup=backup or replay.request,
+            backup_problem=backup_problem or replay.problem,
+            initial_replay=replay,
             fresh_directory_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )

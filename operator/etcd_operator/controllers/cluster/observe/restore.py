@@ -2,21 +2,24 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from datetime import datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
-from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, PODS
+from etcd_operator.clients.kube.store_pods import find_replay_source, observe_store_run
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, LastRestore
-from etcd_operator.controllers.cluster.state.observation import Objects, RestoredKeys
+from etcd_operator.controllers.cluster.state.observation import InitialReplay, Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of
+from etcd_operator.core.continuous.replay_pod import recovered_source, recovery_run, replay_pod_name
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
+from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
+from etcd_operator.runtime.controller import Context
 
 #: How long one reconcile waits for the hash comparison.
 HASH_WAIT_SECONDS = 1.0
@@ -37,21 +40,43 @@ def bootstrap_backup_name(cluster: EtcdCluster) -> str:
 class RestoreObserver:
     """Observes the restores of all clusters."""
 
-    def __init__(self, kube: Kube, etcd: EtcdClient) -> None:
-        self._kube = kube
-        self._etcd = etcd
+    def __init__(self, context: Context) -> None:
+        self._kube = context.kube
+        self._cache = context.cache
+        self._etcd = context.etcd
+        self._images = context.agent_image
         #: By cluster, the member IDs of the last hash comparison, and its task.
         self._comparisons: dict[tuple[str, str], tuple[set[int], asyncio.Task[RestoredKeys]]] = {}
 
     async def resolve_backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, Problem | None]:
         """Resolve the bootstrap backup into a restore request or a problem. Both are None if no backup is needed."""
-        if not (name := bootstrap_backup_name(cluster)):
+        if cluster.spec.bootstrap.recovery_target or not (name := bootstrap_backup_name(cluster)):
             return None, None
         raw = await self._kube.get(ETCDBACKUPS, cluster.metadata.namespace, name)
         source = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
         if isinstance(source, Problem):
             return None, source
         return request_for(source, request=BOOTSTRAP_REQUEST_ID, decryption=cluster.spec.bootstrap.decryption), None
+
+    async def observe_replay(self, cluster: EtcdCluster, now: datetime) -> InitialReplay:
+        """Read the replay for `spec.bootstrap.recoveryTarget`, which produces the backup to start from."""
+        bootstrap, namespace = cluster.spec.bootstrap, cluster.metadata.namespace
+        if bootstrap.from_ is None or bootstrap.recovery_target is None:
+            return InitialReplay()
+        if cluster.status.bootstrap is not None:
+            return InitialReplay(
+                unneeded_pod=Pod.optional(await self._cache.get(PODS, namespace, replay_pod_name(cluster)))
+            )
+        source = await find_replay_source(self._kube, namespace, bootstrap.from_)
+        if isinstance(source, Problem):
+            return InitialReplay(problem=source)
+        spec = cluster.spec
+        run = recovery_run(cluster, source, bootstrap.recovery_target, bootstrap.decryption, spec, spec.version)
+        run = await observe_store_run(self._kube, self._images, run)
+        if isinstance(result := recovered_source(run, now), Problem):
+            return InitialReplay(run=run, problem=result)
+        request = request_for(result, request=BOOTSTRAP_REQUEST_ID, decryption=bootstrap.decryption)
+        return InitialReplay(run=run, request=request)
 
     async def read_restored_keys(
         self,

@@ -16,6 +16,7 @@ from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Handshake, KeyHash, MemberProbe
@@ -191,6 +192,21 @@ class RestoredKeys:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class InitialReplay:
+    """The replay for `spec.bootstrap.recoveryTarget`.
+
+    Attributes:
+        request, problem: Its result, or why there is none yet.
+        unneeded_pod: Its pod, after the cluster has bootstrapped.
+    """
+
+    run: StoreRun | None = None
+    request: RestoreRequest | None = None
+    problem: Problem | None = None
+    unneeded_pod: Pod | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class RequestResult:
     """The end of a request to etcd. `attempt` is the status entry that announced it. `error` is `None` on success."""
 
@@ -349,6 +365,7 @@ class Observation:
     #: The backup that `spec.bootstrap.from` refers to, or why the reference cannot be resolved.
     backup: RestoreRequest | None = None
     backup_problem: Problem | None = None
+    initial_replay: InitialReplay = InitialReplay()
     #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
     client_secrets: ObservedClientSecrets = field(default_factory=ObservedClientSecrets)

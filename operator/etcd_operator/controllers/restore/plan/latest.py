@@ -1,4 +1,4 @@
-"""Selects the backup for `spec.from.location.latest`. A pod reads the store, and the status records its choice."""
+"""Finds the backup for `location.latest` or `recoveryTarget`. A pod reads the store, and reports it."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -6,11 +6,18 @@ from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
-from etcd_operator.api.store import BackupLocation, Store
+from etcd_operator.api.store import Store
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.store_access import store_url
-from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.backup.store_pod import (
+    STORE_POD_POLL_SECONDS,
+    StoreRun,
+    StoreTask,
+    restore_source_in,
+    store_pod_name,
+)
+from etcd_operator.core.continuous.replay_pod import ReplayPod, ReplaySource, recovered_source, recovery_run
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.problem import Problem, sentences
@@ -18,7 +25,7 @@ from etcd_operator.core.problem import Problem, sentences
 
 def search_task(restore: EtcdRestore, store: Store, cluster: EtcdCluster | None) -> StoreTask:
     """Describe the search. Its pod has the settings of the cluster's helper pods, even if that cluster is new."""
-    spec = _new_cluster_spec(restore) if restore.spec.new_cluster or cluster is None else cluster.spec
+    spec = _target_spec(restore, cluster)
     return StoreTask(
         name=store_pod_name(restore),
         store=store,
@@ -28,7 +35,19 @@ def search_task(restore: EtcdRestore, store: Store, cluster: EtcdCluster | None)
     )
 
 
-def _new_cluster_spec(restore: EtcdRestore) -> EtcdClusterSpec:
+def replay_run(restore: EtcdRestore, source: ReplaySource, cluster: EtcdCluster | None) -> StoreRun:
+    """Describe the replay for `spec.recoveryTarget`."""
+    assert restore.spec.recovery_target is not None
+    spec = _target_spec(restore, cluster)
+    version = cluster.status.version if cluster and restore.spec.cluster_ref else None
+    return recovery_run(
+        restore, source, restore.spec.recovery_target, restore.spec.decryption, spec, version or spec.version
+    )
+
+
+def _target_spec(restore: EtcdRestore, cluster: EtcdCluster | None) -> EtcdClusterSpec:
+    if cluster and restore.spec.cluster_ref:
+        return cluster.spec
     fields = restore.spec.new_cluster.spec if restore.spec.new_cluster else {}
     try:
         # The API server has not pruned these fields. A Python name such as pod_template would evade admission policies.
@@ -38,30 +57,24 @@ def _new_cluster_spec(restore: EtcdRestore) -> EtcdClusterSpec:
 
 
 def found_source(search: StoreRun, replaced: EtcdCluster | None, now: datetime) -> RestoreSource | Problem:
-    """Return the backup that the search selected, or why there is none.
+    """Return the backup that the pod has selected or produced, or why there is none.
 
     Args:
-        replaced: The EtcdCluster whose data the restore replaces, or None for a new cluster.
+        replaced: The EtcdCluster whose data the restore replaces, if the user has named only a store.
     """
     store, result = search.task.store, search.result
     if isinstance(result, Succeeded) and (manifest := result.result):
         if replaced and not _is_backup_of(manifest, replaced):
             message = (
-                f"No data was restored. The latest backup {manifest['name']} is from {manifest['namespace']}/"
-                f"{manifest['cluster']}, and unrelated to the data of EtcdCluster {replaced.metadata.name}. Check the "
-                "store's prefix or path. To restore that backup, create another EtcdRestore with location.name."
+                f"No data was restored. Backup {manifest['replayed_from'] or manifest['name']} is from "
+                f"{manifest['namespace']}/{manifest['cluster']}, and unrelated to the data of EtcdCluster "
+                f"{replaced.metadata.name}. Check the store's prefix or path. To use that backup, create another "
+                "EtcdRestore with location.name."
             )
             return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
-        # The recipients are left out. Anyone who can write to the store could add a key for the safety snapshot.
-        return RestoreSource(
-            location=BackupLocation(store=store, name=manifest["name"]),
-            time=manifest["started_at"],
-            revision=manifest["revision"],
-            keys=manifest["keys"],
-            sha256=manifest["snapshot_sha256"],
-            etcd_version=manifest["etcd_version"],
-            snapshot_bytes=manifest["snapshot_bytes"],
-        )
+        return restore_source_in(store, manifest)
+    if isinstance(search.task, ReplayPod):
+        return recovered_source(search, now)
     if isinstance(result, Failed) and result.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.BACKUP_NOT_FOUND):
         advice = "Create another EtcdRestore, with location.name if you want to choose the backup."
         message = sentences("No data was restored.", result.message, advice)

@@ -28,10 +28,11 @@ from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.kube.conditions import Event, find_condition
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Create, Plan, Step, update_metadata
+from etcd_operator.core.steps import Create, Plan, update_metadata
 
 #: A cluster counts as down after clients have been unable to write for this long.
 CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
@@ -57,13 +58,9 @@ def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
     plan = _plan_end(observed) if observed.has_ended else _apply_rules(observed)
     # The backup is marked first, because a restore is not evaluated again after it reports its failure.
-    return replace(plan, steps=(*mark_damaged_backup(observed), *_end_search(observed), *plan.steps))
-
-
-def _end_search(observed: Observation) -> tuple[Step, ...]:
-    """Delete the pod that looked for the latest backup, once the status has recorded its result."""
-    is_over = observed.has_ended or observed.restore.status.source is not None
-    return observed.search.cleanup_steps() if observed.search and is_over else ()
+    return replace(
+        plan, steps=(*mark_damaged_backup(observed), *delete_store_pod(observed.finished_search), *plan.steps)
+    )
 
 
 def _apply_rules(observed: Observation) -> Plan:
@@ -261,6 +258,8 @@ def _record_source(observed: Observation) -> Outcome:
         return None
     assert isinstance(observed.source, RestoreSource)
     message = f"Selected backup {observed.source.location.stored_name}."
+    if observed.restore.spec.recovery_target:
+        message = f"Stored the result of the replay as backup {observed.source.location.stored_name}."
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
 

@@ -1,10 +1,5 @@
-"""Builds and parses the EtcdBackups of a schedule.
+"""Builds and parses the EtcdBackups of a schedule."""
 
-A backup's name is the schedule's name plus the scheduled time in UTC. A second backup for the same time therefore
-causes a name conflict, so the operator needs no other record to prevent duplicates.
-"""
-
-import re
 from collections.abc import Collection
 from datetime import UTC, datetime
 
@@ -15,10 +10,10 @@ from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW,
 from etcd_operator.core.backup.identity import is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import contents_of
+from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_scheduled_time, scheduled_name
+from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.kube.names import GROUP, REPLACES_ANNOTATION, Manifest
 
-_TIME_FORMAT = "%Y%m%d-%H%M"
-_NAME_PATTERN = re.compile(r"(.+)-(\d{8}-\d{4})")
 #: Limits the names read from `REPLACES_ANNOTATION` to bound memory use. Anyone who can edit a backup can set it.
 _MAX_REPLACED_BACKUPS = 100
 
@@ -31,7 +26,7 @@ def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
         "apiVersion": f"{GROUP}/v1alpha1",
         "kind": "EtcdBackup",
         "metadata": {
-            "name": f"{metadata.name}-{run.scheduled_at:{_TIME_FORMAT}}",
+            "name": scheduled_name(metadata.name, run.scheduled_at, is_extra=run.is_extra),
             "namespace": metadata.namespace,
             "labels": {SCHEDULE_LABEL: metadata.name},
             "annotations": replaces,
@@ -47,19 +42,13 @@ def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
     }
 
 
-def parse_schedule_name(name: str) -> str:
-    """Return the schedule name within an EtcdBackup name, or "" if the name has a different format."""
-    match = _NAME_PATTERN.fullmatch(name)
-    return match[1] if match else ""
-
-
 def parse_backup_record(raw: Manifest) -> BackupRecord:
     """Extract the fields of an EtcdBackup that the schedule's rules use."""
     etcd_backup = EtcdBackup.model_validate(raw)
     metadata, status = etcd_backup.metadata, etcd_backup.status
     created = metadata.creation_timestamp or datetime.now(UTC)
     if is_recreated(etcd_backup):
-        created = status.started_at or _parse_scheduled_time(metadata.name) or created
+        created = status.started_at or parse_scheduled_time(metadata.name) or created
     reasons = {condition.reason for condition in status.conditions}
     replaces = metadata.annotations.get(REPLACES_ANNOTATION, "").split(",")[:_MAX_REPLACED_BACKUPS]
     is_verified = status.phase == "Completed" and status.verified not in (None, "None")
@@ -67,7 +56,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         name=metadata.name,
         uid=metadata.uid,
         resource_version=metadata.resource_version,
-        scheduled_at=_parse_scheduled_time(metadata.name) or created,
+        scheduled_at=parse_scheduled_time(metadata.name) or created,
         created_at=created,
         recreated=is_recreated(etcd_backup),
         running=status.phase not in ("Completed", "Failed"),
@@ -90,6 +79,9 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         finalizers=metadata.finalizers,
         message=status.message or "",
         locked_until=status.locked_until,
+        completed_at=status.completed_at,
+        is_extra=is_extra_base(metadata.name),
+        store_url=store_url(etcd_backup.spec.store),
     )
 
 
@@ -107,11 +99,3 @@ def sort_backups(backups: Collection[BackupRecord], at: datetime) -> tuple[Backu
         return has_plausible_time, record.created_at, record.name
 
     return tuple(sorted(backups, key=position))
-
-
-def _parse_scheduled_time(name: str) -> datetime | None:
-    match = _NAME_PATTERN.fullmatch(name)
-    try:
-        return datetime.strptime(match[2], _TIME_FORMAT).replace(tzinfo=UTC) if match else None
-    except ValueError:
-        return None

@@ -68,7 +68,8 @@ def _with_ages(
             age += min(gap, max_interval)
         yield record, newer_count, age
         if record.good and record.confirmed and not record.terminating and record.name not in deficient:
-            newer_count, successor_age, successor = newer_count + 1, age, record
+            # Extra bases can be frequent, and must not shorten the period that `keepLast` covers.
+            newer_count, successor_age, successor = newer_count + (not record.is_extra), age, record
 
 
 def _is_expired(newer_count: int, age: timedelta, retention: Retention) -> bool:

@@ -1,15 +1,20 @@
 """Chooses the steps of an EtcdBackupSchedule: the backup to create, and the backups to delete."""
 
+from collections.abc import Sequence
+
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.backups import build_backup
+from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
+from etcd_operator.controllers.schedule.plan.replay_test import untested_bases
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
+from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
+from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Delete, MergePatch, Plan, Step
 from etcd_operator.core.timetable import InvalidScheduleError, Timetable
 
@@ -29,7 +34,7 @@ def validated_timetable(schedule: EtcdBackupSchedule) -> Timetable:
 
 def plan_run(observed: Observation, timetable: Timetable) -> Plan:
     """Create the EtcdBackup of the run that is due, or report why that run does not start."""
-    run = find_due_run(observed, timetable)
+    run = find_due_run(observed, timetable) or find_extra_base(observed)
     if not isinstance(run, Run):
         return Plan(problem=run)
     restore = observed.cluster.restore
@@ -58,17 +63,42 @@ def locked_backups(observed: Observation, timetable: Timetable) -> list[BackupRe
 
 
 def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[BackupRecord, ...]:
-    return expired_backups(observed.backups, observed.schedule.spec.retention, timetable, observed.succession)
+    spec = observed.schedule.spec
+    expired = expired_backups(observed.backups, spec.retention, timetable, observed.succession)
+    needed = list(untested_bases(observed) or ())
+    if spec.continuous.enabled and spec.retention and spec.retention.max_age:
+        # The oldest moment within maxAge is replayed from a base that is older.
+        needed += [record for record in expired if record.good and not record.terminating][-1:]
+    return tuple(record for record in expired if record not in needed)
 
 
-def delete_backup(record: BackupRecord) -> tuple[Step, ...]:
+def first_needed_revision(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> int | None:
+    """Return the revision from which the timeline of a deleted backup still needs segments. None deletes none."""
+    schedule = observed.schedule
+    if not (schedule.spec.continuous.enabled or schedule.status.recovery_windows):
+        return None
+    remaining = (backup for backup in observed.good_backups if backup not in deleted)
+    return min((backup.revision for backup in remaining if backup.cluster_id == record.cluster_id), default=None)
+
+
+def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tuple[Step, ...]:
     """Delete an EtcdBackup and its stored data. A backup that never started has no data.
 
     `spec.deletionPolicy` changes to Delete only now, so that deleting the namespace by mistake keeps stored data.
+
+    Args:
+        first_needed: The result of `first_needed_revision`.
     """
     delete = Delete(kind="EtcdBackup", name=record.name, uid=record.uid)
     if record.pending or (record.deletion_policy == "Delete" and STORED_BACKUP_FINALIZER in record.finalizers):
         return (delete,)
     finalizers = sorted({*record.finalizers, STORED_BACKUP_FINALIZER})
-    body = {"metadata": {"finalizers": finalizers}, "spec": {"deletionPolicy": "Delete"}}
+    annotations = {"annotations": {PRUNE_SEGMENTS: str(first_needed)}} if first_needed else {}
+    body = {"metadata": {"finalizers": finalizers, **annotations}, "spec": {"deletionPolicy": "Delete"}}
     return MergePatch(kind="EtcdBackup", name=record.name, resource_version=record.resource_version, body=body), delete
+
+
+def paused_for_replay(user: str) -> Problem:
+    """Explain why no backup expires. `user` is the kind and name of the object with a `recoveryTarget`."""
+    message = f"No backup expires while {user} recovers a point in time. If it is stuck, correct or delete it."
+    return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=message)

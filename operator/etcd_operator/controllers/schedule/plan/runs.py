@@ -27,6 +27,8 @@ class Run:
 
     scheduled_at: datetime
     replaces: tuple[BackupRecord, ...] = ()
+    #: Whether continuous backup needs it as a base, outside the timetable.
+    is_extra: bool = False
 
 
 def run_not_started(message: str, *, transient: bool = True) -> Problem:

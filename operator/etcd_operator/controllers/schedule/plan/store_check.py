@@ -7,9 +7,10 @@ from dataclasses import replace
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.controllers.schedule.resources import may_have_egress_rules
 from etcd_operator.controllers.schedule.state.observation import Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreTask, has_extra_containers, store_pod_name
+from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreTask, store_pod_name
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import helper_settings, layer_settings
 from etcd_operator.core.problem import Problem, sentences
@@ -19,14 +20,12 @@ from etcd_operator.core.steps import Plan
 def store_check_task(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> StoreTask:
     """Describe the test. Its pod has the same settings and network access as those of the schedule's backups."""
     spec = schedule.spec
-    # Otherwise, anyone who can create a schedule could add a container that escapes the namespace's egress rules.
-    gets_policy = bool(cluster.access.backups_to) or not has_extra_containers(spec.helpers)
     return StoreTask(
         name=store_pod_name(schedule),
         store=spec.store,
         arguments=("check-store", "--needs-deletion") if spec.retention else ("check-store",),
         settings=layer_settings(helper_settings(cluster), spec.helpers),
-        access=cluster.access if gets_policy else None,
+        access=cluster.access if may_have_egress_rules(schedule, cluster) else None,
     )
 
 

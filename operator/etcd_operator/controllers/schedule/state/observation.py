@@ -5,11 +5,17 @@ from datetime import datetime, timedelta
 from typing import Literal
 from zlib import crc32
 
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
+from etcd_operator.core.continuous.protocol import RecorderReport
+from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import KubeObject, Pod, Workload
+from etcd_operator.core.kube.warning_events import WarningEvent
 
 #: How far the API server's clock can be ahead of the operator's.
 MAX_CLOCK_SKEW = timedelta(minutes=10)
@@ -37,6 +43,7 @@ class BackupRecord:
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
         locked_until: The store refuses to delete the backup before this time.
+        is_extra: Continuous backup needed it as a base. It is not a run of the timetable.
     """
 
     name: str
@@ -64,12 +71,37 @@ class BackupRecord:
     finalizers: tuple[str, ...] = ()
     message: str = ""
     locked_until: datetime | None = None
+    completed_at: datetime | None = None
+    is_extra: bool = False
+    store_url: str = ""
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
 
     def is_locked(self, at: datetime) -> bool:
         """Return whether the store's lock lasts until that time. Its clock may be behind, so this adds a margin."""
         return self.locked_until is not None and at < self.locked_until + MAX_CLOCK_SKEW
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecorderState:
+    """What was read about the recorder of a schedule with `spec.continuous`.
+
+    Attributes:
+        image: The agent's image, or "" if it is unknown.
+        claim: That of a volume store.
+        pod, warnings: The newest pod, and its Warning events if it has not started.
+        report: The response of a pod, or None if none responded.
+        recording: The segments that were last reported, possibly in an earlier reconcile. None if they are unknown.
+    """
+
+    image: str = ""
+    operator_namespace: str = ""
+    claim: KubeObject | None = None
+    deployment: Workload | None = None
+    pod: Pod | None = None
+    warnings: tuple[WarningEvent, ...] = ()
+    report: RecorderReport | None = None
+    recording: Recording | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -83,9 +115,14 @@ class Observation:
     backups: tuple[BackupRecord, ...] = ()
     #: The status of the EtcdCluster. It is empty if the cluster does not exist.
     cluster: EtcdClusterStatus = field(default_factory=EtcdClusterStatus)
-    has_cluster: bool = True
+    #: None if the EtcdCluster does not exist.
+    cluster_spec: EtcdClusterSpec | None = field(default_factory=EtcdClusterSpec)
     #: The test of the store. None if the status records its success and its pod is gone.
     store_check: StoreRun | None = None
+    recorder: RecorderState = RecorderState()
+    #: The test of the latest segments if it is due, and the pod of a test, which may be another one.
+    replay_test: StoreRun | None = None
+    replay_pod: Pod | None = None
 
     @property
     def is_suspended(self) -> bool:
@@ -103,7 +140,8 @@ class Observation:
     @property
     def last_schedule_time(self) -> datetime | None:
         """The scheduled time of the last run. Future times come from a wrong clock and are ignored."""
-        times = (self.schedule.status.last_schedule_time, *(backup.scheduled_at for backup in self.backups))
+        runs = (backup.scheduled_at for backup in self.backups if not backup.is_extra)
+        times = (self.schedule.status.last_schedule_time, *runs)
         return max((time for time in times if time is not None and time <= self.at), default=None)
 
     @property
@@ -121,6 +159,12 @@ class Observation:
                 restorable.append(backup)
             max_revisions[backup.cluster_id] = max(backup.revision, max_revisions.get(backup.cluster_id, 0))
         return tuple(restorable)
+
+    @property
+    def base_backups(self) -> tuple[BackupRecord, ...]:
+        """The good backups in the schedule's present store. A replay reads only that store."""
+        url = store_url(self.schedule.spec.store)
+        return tuple(backup for backup in self.good_backups if backup.store_url == url)
 
     @property
     def last_good(self) -> BackupRecord | None:

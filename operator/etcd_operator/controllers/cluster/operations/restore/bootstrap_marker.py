@@ -1,7 +1,7 @@
 """Records that `spec.bootstrap.from` was used, so that a recreated EtcdCluster does not use it again."""
 
 from etcd_operator.controllers.cluster.operations.common.steps import CreateMarker, Plan
-from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry, hash_restore_request
+from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry, hash_bootstrap_source
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.apiserver.served_data import bootstrap_marker, is_other_data_accepted
 
@@ -13,8 +13,8 @@ def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
     records have only that one. Retained volumes keep the ID, so a backup that they took precedence over needs one.
     """
     observed, applied = state.observed, state.applied
-    source, uses = applied.spec.bootstrap.from_, observed.api_server_uses
-    if source is None or uses.bootstraps is None or hash_restore_request(source) in uses.bootstraps:
+    source, uses = applied.spec.bootstrap, observed.api_server_uses
+    if source.from_ is None or uses.bootstraps is None or hash_bootstrap_source(source) in uses.bootstraps:
         return None
     is_skipped = applied.bootstrapped and bootstrap_history_entry(source) not in applied.restore_history
     is_switching = applied.awaits_backup and applied.restore is not None and applied.restore.phase == "Stopping"
@@ -22,5 +22,5 @@ def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
     may_have_api_servers = bool(uses.items) or is_other_data_accepted(observed.cluster)
     if not (is_skipped or (is_switching and may_have_api_servers)):
         return None
-    marker = bootstrap_marker(observed.cluster, hash_restore_request(source), uses.marker_namespace)
+    marker = bootstrap_marker(observed.cluster, hash_bootstrap_source(source), uses.marker_namespace)
     return Plan.of(CreateMarker(manifest=marker, reason="Recording spec.bootstrap.from, so that it is used only once."))

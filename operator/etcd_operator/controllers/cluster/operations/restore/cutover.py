@@ -184,8 +184,8 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore) -> set[st
         entries.add(source_entry(restore.source_cluster_id or f"unknown-{restore.directory_id}", restore.revision))
     if applied.bootstrapped:
         return entries | {applied.cluster_id + REPLACED_SUFFIX}
-    if source := applied.spec.bootstrap.from_:
-        entries.add(bootstrap_history_entry(source))
+    if applied.spec.bootstrap.from_:
+        entries.add(bootstrap_history_entry(applied.spec.bootstrap))
     if creator := state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE):
         entries.add(creator)
     return entries

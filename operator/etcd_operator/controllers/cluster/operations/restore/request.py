@@ -5,7 +5,7 @@ import json
 
 from pydantic import ValidationError
 
-from etcd_operator.api.cluster.restore import BackupSource, RestoreRequest
+from etcd_operator.api.cluster.restore import BootstrapSpec, RestoreRequest
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
@@ -24,10 +24,10 @@ def requested_restore(state: ClusterState) -> RestoreRequest | None:
     applied, observed = state.applied, state.observed
     if applied.awaits_backup:
         source = applied.spec.bootstrap.from_
-        if source is None or source.location is None:
+        if source is None or source.location is None or applied.spec.bootstrap.recovery_target:
             return observed.backup
         decryption = applied.spec.bootstrap.decryption
-        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
+        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location.of_one_backup(), decryption=decryption)
     return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
 
 
@@ -78,9 +78,14 @@ def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
     return not request.rollback and request.id + ABANDONED_SUFFIX in state.applied.restore_history
 
 
-def bootstrap_history_entry(source: BackupSource) -> str:
+def bootstrap_history_entry(bootstrap: BootstrapSpec) -> str:
     """Return the restore history entry for the backup that a cluster was bootstrapped from."""
-    return f"{BOOTSTRAP_REQUEST_ID}.{hash_restore_request(source)}"
+    return f"{BOOTSTRAP_REQUEST_ID}.{hash_bootstrap_source(bootstrap)}"
+
+
+def hash_bootstrap_source(bootstrap: BootstrapSpec) -> str:
+    """Return the hash of the fields that select the initial data."""
+    return hash_restore_request(bootstrap.model_copy(update={"decryption": None}))
 
 
 def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
@@ -95,14 +100,14 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
         return False
     if state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE) in applied.restore_history:
         return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
-    if bootstrap_history_entry(source) in applied.restore_history:
+    if bootstrap_history_entry(applied.spec.bootstrap) in applied.restore_history:
         return False
     reported = status.restore
     is_reported = reported is not None and reported.id == BOOTSTRAP_REQUEST_ID and reported.phase == "Failed"
     return is_reported or status.bootstrap is None
 
 
-def hash_restore_request(model: RestoreRequest | BackupSource) -> str:
+def hash_restore_request(model: RestoreRequest | BootstrapSpec) -> str:
     """Return the hash of an input of a restore. The restore starts over when the hash changes."""
     fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
     return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]

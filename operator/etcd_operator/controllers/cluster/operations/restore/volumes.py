@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod
-from etcd_operator.controllers.cluster.operations.restore.request import hash_restore_request
+from etcd_operator.controllers.cluster.operations.restore.request import hash_bootstrap_source
 from etcd_operator.controllers.cluster.operations.restore.rollback import diagnose_rollback_pod
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import FETCH_CONTAINER, FINISH_CONTAINER
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
@@ -136,7 +136,7 @@ def describe_unrelated_backup(state: ClusterState) -> str | None:
     restore, source = state.applied.restore, state.applied.spec.bootstrap.from_
     if restore is None or restore.phase != "Staging" or source is None or state.applied.bootstrapped:
         return None
-    source_hash = hash_restore_request(source)
+    source_hash = hash_bootstrap_source(state.applied.spec.bootstrap)
     backups = (volume.backup for volume in staging_volumes(state, restore) if volume.backup)
     refusals = (describe_refused_backup(state.observed, source_hash, backup.cluster_id) for backup in backups)
     return next(filter(None, refusals), None)

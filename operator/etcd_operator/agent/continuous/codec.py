@@ -1,0 +1,112 @@
+"""The content of a segment: a record for each revision, compressed with zstd, then optionally encrypted with age."""
+
+import hashlib
+import io
+import struct
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import pyrage
+
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.store.stream import ZSTD_LEVEL, DamagedError
+from etcd_operator.clients.etcd.history import Change
+from etcd_operator.core.continuous.segments import CHECKSUM_CHARS, Segment, Span
+from etcd_operator.core.helper.protocol import ErrorCode
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+#: Starts every segment. Another format needs another value.
+_MAGIC: Final = b"etcd-segment-1\n"
+#: The revision, its arrival in Unix milliseconds, the number of leases, and the length of the events.
+_RECORD_HEADER: Final = struct.Struct(">qqII")
+#: A lease's ID and its granted TTL in seconds.
+_LEASE: Final = struct.Struct(">qq")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Record:
+    """One revision. `lease_ttls` has the granted seconds of each of `change.lease_ids`."""
+
+    change: Change
+    arrived_ms: int
+    lease_ttls: Mapping[int, int]
+
+
+class SegmentEncoder:
+    """Builds one segment. Memory holds only its compressed content."""
+
+    def __init__(self, recipients: Sequence[str]) -> None:
+        self._recipients = recipients
+        self._compressor = zstd.ZstdCompressor(level=ZSTD_LEVEL)
+        self._parts = [self._compressor.compress(_MAGIC)]
+        #: The size of the events so far, before compression.
+        self.size_bytes = 0
+
+    def add(self, record: Record) -> None:
+        change = record.change
+        header = _RECORD_HEADER.pack(change.revision, record.arrived_ms, len(record.lease_ttls), len(change.events))
+        leases = (_LEASE.pack(*lease) for lease in record.lease_ttls.items())
+        if compressed := self._compressor.compress(b"".join((header, *leases, change.events))):
+            self._parts.append(compressed)
+        self.size_bytes += len(change.events)
+
+    def finish(self, span: Span) -> tuple[Segment, bytes]:
+        content = b"".join((*self._parts, self._compressor.flush()))
+        self._parts.clear()
+        if self._recipients:
+            content = pyrage.encrypt(content, [pyrage.x25519.Recipient.from_str(key) for key in self._recipients])
+        return Segment(span=span, checksum=_checksum(content), is_encrypted=bool(self._recipients)), content
+
+
+def _checksum(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:CHECKSUM_CHARS]
+
+
+def verify_checksum(segment: Segment, content: bytes) -> None:
+    """Raise `DamagedError` unless the content belongs to the name. This needs no private key."""
+    if _checksum(content) != segment.checksum:
+        raise DamagedError("It does not match the checksum in its name.")
+
+
+def decrypt(segment: Segment, content: bytes, identities: Sequence[Any]) -> bytes:
+    """Verify a stored segment, and return the input for `read_records`.
+
+    Raises:
+        DamagedError: The content does not match the checksum.
+        AgentError: No identity can decrypt the segment.
+    """
+    verify_checksum(segment, content)
+    if not segment.is_encrypted:
+        return content
+    try:
+        return bytes(pyrage.decrypt(content, identities))
+    except pyrage.DecryptError:
+        message = (
+            f"No private key can decrypt segment {segment.name}. Name a Secret with the key in "
+            "spec.decryption.identityRef. If the schedule's recipients have changed, include the old and the new key."
+        )
+        raise AgentError(ErrorCode.DECRYPTION_KEY_MISSING, message, retryable=False) from None
+
+
+def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
+    """Yield each revision of the span. Raises `DamagedError` if the content has others."""
+    try:
+        with zstd.ZstdFile(io.BytesIO(compressed)) as file:
+            if file.read(len(_MAGIC)) != _MAGIC:
+                raise DamagedError("It has a format that this release cannot read.")
+            for expected in range(span.first_revision, span.last_revision + 1):
+                revision, arrived_ms, lease_count, length = _RECORD_HEADER.unpack(file.read(_RECORD_HEADER.size))
+                lease_ttls = dict(_LEASE.iter_unpack(file.read(lease_count * _LEASE.size)))
+                events = file.read(length)
+                if revision != expected or len(events) != length:
+                    raise DamagedError(f"It lacks revision {expected}.")
+                change = Change(revision=revision, events=events, lease_ids=tuple(lease_ttls))
+                yield Record(change=change, arrived_ms=arrived_ms, lease_ttls=lease_ttls)
+    except (zstd.ZstdError, EOFError, struct.error):
+        raise DamagedError("It cannot be decoded.") from None

@@ -1,0 +1,119 @@
+"""Divides the revisions of one timeline into segments, and decides which times each segment vouches for.
+
+Events have no time, so a revision is stamped on arrival. That is a good estimate only while the watch keeps up. The
+recorder therefore *confirms* every second that it has all acknowledged writes. If confirmations pause while etcd
+accepts writes, no segment covers that period. Its revisions can then be recovered only by their numbers.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
+from etcd_operator.core.continuous.segments import Segment, Span
+
+MAX_SEGMENT_BYTES: Final = 8 * 2**20
+#: The longest pause between confirmations that leaves no hole. It allows for an election. A recovery to a time can
+#: therefore lack the writes of the last seconds before it.
+MAX_DELAY_MS: Final = 5000
+
+
+class Cutter:
+    """Builds consecutive segments. All times are Unix milliseconds, and must not decrease.
+
+    Args:
+        last_revision: The revision that precedes the first segment.
+        emit: Receives each finished segment and its content.
+    """
+
+    def __init__(
+        self,
+        timeline: str,
+        last_revision: int,
+        *,
+        interval_ms: int,
+        recipients: Sequence[str],
+        emit: Callable[[Segment, bytes], None],
+    ) -> None:
+        self.timeline = timeline
+        self.last_revision = last_revision
+        #: The last time at which the recorder had all acknowledged writes, or 0.
+        self._confirmed_ms = 0
+        self._confirmed_revision = last_revision
+        self._interval_ms = interval_ms
+        self._recipients = recipients
+        self._emit = emit
+        self._encoder = SegmentEncoder(recipients)
+        self._first_revision = last_revision + 1
+        #: The start of the period that the open segment covers, or 0 while the watch is late.
+        self._since_ms = 0
+        self._last_cut_ms = 0
+        #: The last time at which the finished segments had all acknowledged writes, or 0.
+        self._clean_ms = 0
+
+    @property
+    def has_unsaved_revisions(self) -> bool:
+        return self.last_revision >= self._first_revision
+
+    @property
+    def idle_span(self) -> Span:
+        """The time after the last segment in which etcd had no writes. It ends when the unsaved writes begin."""
+        last = self._first_revision - 1
+        since_ms = min(self._since_ms or self._clean_ms, self._clean_ms)
+        return Span(
+            timeline=self.timeline,
+            first_revision=last + 1,
+            last_revision=last,
+            since_ms=since_ms,
+            until_ms=self._clean_ms,
+        )
+
+    def add(self, record: Record) -> None:
+        """Append the next revision."""
+        assert record.change.revision == self.last_revision + 1
+        self._encoder.add(record)
+        self.last_revision += 1
+        now_ms = record.arrived_ms
+        is_on_time = now_ms - self._confirmed_ms <= MAX_DELAY_MS
+        is_full = self._encoder.size_bytes >= MAX_SEGMENT_BYTES
+        if is_full and is_on_time and self._since_ms:
+            self._cut(now_ms, now_ms)
+            self._since_ms = self._clean_ms = now_ms
+        elif is_full or (not is_on_time and now_ms - self._last_cut_ms >= self._interval_ms):
+            self.flush(now_ms)
+
+    def confirm(self, now_ms: int) -> None:
+        """Note that no acknowledged write is missing, and finish the segment if it is due."""
+        is_late = now_ms - self._confirmed_ms > MAX_DELAY_MS and self.last_revision != self._confirmed_revision
+        if is_late or not self._since_ms:
+            self.flush(now_ms)
+            self._since_ms = now_ms
+        self._confirmed_ms, self._confirmed_revision = now_ms, self.last_revision
+        due_ms = self._interval_ms if self.has_unsaved_revisions else IDLE_SEGMENT_SECONDS * 1000
+        if now_ms - self._last_cut_ms >= due_ms:
+            self.flush(now_ms)
+        if not self.has_unsaved_revisions:
+            self._clean_ms = now_ms
+
+    def flush(self, now_ms: int) -> None:
+        """Finish the segment, which covers the time until the last confirmation."""
+        is_first = not self._last_cut_ms
+        if self.has_unsaved_revisions or 0 < self._since_ms < self._confirmed_ms or (is_first and self._since_ms):
+            self._cut(self._confirmed_ms, now_ms)
+        self._since_ms = self._confirmed_ms if self.last_revision == self._confirmed_revision else 0
+
+    def _span(self, until_ms: int) -> Span:
+        is_timed = 0 < self._since_ms <= until_ms
+        return Span(
+            timeline=self.timeline,
+            first_revision=self._first_revision,
+            last_revision=self.last_revision,
+            since_ms=self._since_ms if is_timed else 0,
+            until_ms=until_ms if is_timed else 0,
+        )
+
+    def _cut(self, until_ms: int, now_ms: int) -> None:
+        self._emit(*self._encoder.finish(self._span(until_ms)))
+        self._encoder = SegmentEncoder(self._recipients)
+        self._first_revision = self.last_revision + 1
+        self._last_cut_ms = now_ms

@@ -1,0 +1,26 @@
+"""Reads which segments a store has."""
+
+from collections.abc import AsyncIterator, Sequence
+
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.core.continuous.segments import Recording, Segment, segment_folder
+
+
+async def read_recording(store: BackupStore, schedule: str) -> Recording:
+    """Summarize the schedule's segments. Raises `StoreError`."""
+    recording = Recording()
+    async for names in store.scan(segment_folder(schedule)):
+        recording = recording.with_files(names)
+    return recording
+
+
+async def scan_segments(store: BackupStore, schedule: str, timeline: str) -> AsyncIterator[Sequence[Segment]]:
+    """Yield the segments of a timeline in pages. Raises `StoreError`."""
+    async for names in store.scan(segment_folder(schedule)):
+        segments = filter(None, map(Segment.parse, names))
+        yield [segment for segment in segments if segment.span.timeline == timeline]
+
+
+def stored_name(schedule: str, file: str) -> str:
+    """Return the name of a segment or a marker in the store."""
+    return f"{segment_folder(schedule)}/{file}"

@@ -1,0 +1,307 @@
+"""Choose the base for a replay, and download it with its segments. This is the first container of a replay pod.
+
+Everything that can be wrong with the store is found here, before the scratch etcd starts. The pod's folder receives the
+snapshot, the decrypted segments and a `ReplayPlan`.
+"""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.backup.catalog import read_catalog
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.continuous.codec import decrypt, read_records
+from etcd_operator.agent.continuous.listing import read_recording, scan_segments, stored_name
+from etcd_operator.agent.restore.fetch import check_node_space, fetch
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.encryption import mounted_identities
+from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, translate_store_errors
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.agent.store.stream import DamagedError
+from etcd_operator.core.backup.catalog import StoredBackup, select_latest
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
+from etcd_operator.core.continuous.segments import (
+    Recording,
+    Segment,
+    Span,
+    from_milliseconds,
+    timeline_of,
+    to_milliseconds,
+)
+from etcd_operator.core.continuous.windows import Base, Target, choose_base
+from etcd_operator.core.etcd.model import version_key
+from etcd_operator.core.helper.protocol import SCRATCH_SNAPSHOT, SCRATCH_TLS, TASK_VARIABLE, ErrorCode, Failed
+from etcd_operator.core.kube.timestamps import parse_timestamp
+from etcd_operator.core.problem import list_names
+from etcd_operator.core.snapshot.database import read_contents, read_settings
+
+PLAN_FILE: Final = "plan.json"
+MAX_CONCURRENT_DOWNLOADS: Final = 4
+#: A target time can be more recent than the last segment. The next one is due within this period.
+NEXT_SEGMENT_TIMEOUT: Final = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
+NEXT_SEGMENT_POLL_SECONDS: Final = 3.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplayPlan:
+    """What the first container has prepared.
+
+    Attributes:
+        base_revision: The true revision of the base's snapshot.
+        revision, time: The point to reach.
+        segments: The names of the files with the revisions in between, in order. They can overlap.
+    """
+
+    base: BackupManifest
+    base_revision: int
+    revision: int
+    time: datetime
+    segments: tuple[str, ...]
+
+
+async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
+    """Download all that the replay needs into the folder. Raises `AgentError`."""
+    target = (
+        Target(revision=(await restorable_manifest(store, task.expected)).revision) if task.expected else task.target
+    )
+    manifest, recording = await _choose(task, target, store)
+    base = Base.of(manifest)
+    if version_key(manifest.etcd_version)[:2] > version_key(task.etcd_version)[:2]:
+        message = f"Backup {base.name} is from etcd {manifest.etcd_version}. Raise the cluster's spec.version first."
+        raise AgentError(ErrorCode.INVALID_ARGUMENT, message, retryable=False)
+    check_node_space(folder, manifest.snapshot_bytes)
+    await fetch(store, base.name, folder / SCRATCH_SNAPSHOT)
+    base_revision = await asyncio.to_thread(read_revision, folder / SCRATCH_SNAPSHOT)
+    reach = recording.reach(base.timeline, base.revision)
+    segments = _SegmentFiles(store, parse_schedule_name(base.name), folder)
+    await segments.list(base.timeline, base.revision)
+    wanted = await segments.revision_at(target.time, reach) if target.time else target.revision or reach
+    if target.time and wanted < base_revision:
+        message = (
+            f"Backup {base.name} has writes that were recorded after {target}. The clocks of the nodes may differ. "
+            f"Name an earlier backup to start from. The nearest recoverable point is revision {base_revision}."
+        )
+        raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+    revision = max(wanted, base_revision)
+    names, arrived_at = await segments.download(base_revision, revision)
+    plan = ReplayPlan(
+        base=manifest,
+        base_revision=base_revision,
+        revision=revision,
+        time=target.time or arrived_at or parse_timestamp(manifest.started_at),
+        segments=tuple(names),
+    )
+    write_identity(folder / SCRATCH_TLS)
+    (folder / PLAN_FILE).write_bytes(TypeAdapter(ReplayPlan).dump_json(plan))
+
+
+def read_revision(snapshot: Path) -> int:
+    """Return the revision at which etcd starts. Asking etcd would be too late, because it may expire a lease first."""
+    with snapshot.open("rb") as file:
+        return max(read_settings(file).compacted_revision, read_contents(file).stored_revision, 1)
+
+
+async def _choose(task: ReplayTask, target: Target, store: BackupStore) -> tuple[BackupManifest, Recording]:
+    catalog = await _read_backups(task, store)
+    schedule = task.schedule or parse_schedule_name(task.base) or await _find_schedule(catalog, store)
+    backups = [backup for backup in catalog if parse_schedule_name(backup.name) == schedule]
+    manifests = {backup.name: backup.manifest for backup in backups if backup.manifest and not backup.problem}
+    if target == Target() and not task.base and isinstance(latest := select_latest(backups), Failed):
+        raise AgentError(ErrorCode(latest.code), latest.message, retryable=False)
+    bases = [Base.of(manifest) for manifest in manifests.values()]
+    while True:
+        recording = _relevant_part(await read_recording(store, schedule), task, bases)
+        choice = choose_base(target, bases, recording)
+        if isinstance(choice, Base):
+            if target == Target():
+                _check_no_later_backup(manifests[choice.name], catalog, recording)
+            return manifests[choice.name], recording
+        if not _may_be_recorded_soon(target, recording):
+            raise AgentError(ErrorCode(choice.code), choice.message, retryable=False)
+        await wait_for_next_segment()
+
+
+def _relevant_part(recording: Recording, task: ReplayTask, bases: Sequence[Base]) -> Recording:
+    """Omit the timelines that the user has ruled out by naming a base, or a schedule in one namespace."""
+    if task.base:
+        return replace(recording, spans=tuple(recording.of_timeline(bases[0].timeline)))
+    prefix = timeline_of(task.cluster.partition("/")[0], "") if task.cluster else ""
+    return replace(recording, spans=tuple(span for span in recording.spans if span.timeline.startswith(prefix)))
+
+
+def _check_no_later_backup(chosen: BackupManifest, catalog: Sequence[StoredBackup], recording: Recording) -> None:
+    """Raise `AgentError` if a manual backup, or one of another schedule, has later writes than the replay reaches."""
+    base = Base.of(chosen)
+    reach = max(recording.reach(base.timeline, base.revision), base.latest_revision)
+    for other in (backup.manifest for backup in reversed(catalog) if backup.manifest):
+        if (other.namespace, other.cluster) != (chosen.namespace, chosen.cluster) or other.replayed_from:
+            continue
+        if other.revision > reach if other.cluster_id == chosen.cluster_id else other.started_at > chosen.started_at:
+            message = (
+                f"Backup {other.name} is more recent than the recorded revisions, which end at revision {reach}. "
+                "Restore that backup without recoveryTarget, or specify the revision."
+            )
+            raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
+
+
+async def wait_for_next_segment() -> None:
+    print("Waiting for the recorder to store the target time.", flush=True)
+    await asyncio.sleep(NEXT_SEGMENT_POLL_SECONDS)
+
+
+def _may_be_recorded_soon(target: Target, recording: Recording) -> bool:
+    """Whether the target time has passed, and may be in a segment that the recorder has not stored yet."""
+    end, now = from_milliseconds(max((span.until_ms for span in recording.spans), default=0)), datetime.now(UTC)
+    return target.time is not None and end.replace(microsecond=0) < target.time <= now < end + NEXT_SEGMENT_TIMEOUT
+
+
+async def _read_backups(task: ReplayTask, store: BackupStore) -> list[StoredBackup]:
+    """Return the backups of the cluster, or only the one that the task names."""
+    if task.base:
+        manifest = await restorable_manifest(store, task.base)
+        if not parse_schedule_name(task.base):
+            message = f"Backup {task.base} was not taken by a schedule, so it has no segments. Name one that was."
+            raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+        return [StoredBackup(name=task.base, time=manifest.started_at, manifest=manifest)]
+    return [backup for backup in await read_catalog(store) if _is_candidate(backup.manifest, task)]
+
+
+def _is_candidate(manifest: BackupManifest | None, task: ReplayTask) -> bool:
+    """A backup without a manifest counts, because it may be the latest one."""
+    return manifest is None or (
+        not manifest.corrupt and task.cluster in ("", f"{manifest.namespace}/{manifest.cluster}")
+    )
+
+
+async def _find_schedule(backups: Sequence[StoredBackup], store: BackupStore) -> str:
+    names = sorted({parse_schedule_name(backup.name) for backup in backups} - {""})
+    recorded = [name for name in names if (await read_recording(store, name)).spans]
+    if not recorded:
+        message = "The store has no segments. Check its prefix or path, and that a schedule had spec.continuous."
+        raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+    if len(recorded) > 1:
+        message = f"The store has segments of the schedules {list_names(recorded)}. Name the backup to start from."
+        raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
+    return recorded[0]
+
+
+class _SegmentFiles:
+    """Downloads segments into the folder. Of overlapping segments, any intact one will do."""
+
+    def __init__(self, store: BackupStore, schedule: str, folder: Path) -> None:
+        self._store = store
+        self._schedule = schedule
+        self._folder = folder
+        self._identities, _ = mounted_identities(os.environ)
+        self._segments: list[Segment] = []
+
+    async def list(self, timeline: str, revision: int) -> None:
+        async for page in scan_segments(self._store, self._schedule, timeline):
+            self._segments += [segment for segment in page if segment.span.last_revision >= revision]
+        self._segments.sort(key=lambda segment: segment.span.first_revision)
+
+    async def revision_at(self, time: datetime, reach: int) -> int:
+        """Return the last revision that had arrived at that time. Raises `AgentError`."""
+        time_ms, problem, nearest = to_milliseconds(time), "Its segment was deleted.", reach
+        for segment in self._segments:
+            span = segment.span
+            if span.since_ms <= time_ms <= span.until_ms and span.first_revision <= reach + 1:
+                if isinstance(arrivals := await self._read(segment), str):
+                    problem, nearest = arrivals, span.first_revision - 1
+                elif (revision := span.first_revision - 1 + sum(ms <= time_ms for ms in arrivals)) <= reach:
+                    return revision
+        raise _unrecoverable(problem, nearest)
+
+    async def download(self, after: int, until: int) -> tuple[Sequence[str], datetime | None]:
+        """Return the files with the revisions in (after, until], and when the last one arrived. Raises `AgentError`."""
+        needed = [item for item in self._segments if _has_revisions_in(item.span, after, until)]
+        names, reached, arrived_at, problem = [], after, None, ""
+        for start in range(0, len(needed), MAX_CONCURRENT_DOWNLOADS):
+            batch = needed[start : start + MAX_CONCURRENT_DOWNLOADS]
+            for segment, arrivals in zip(batch, await asyncio.gather(*map(self._read, batch)), strict=True):
+                span = segment.span
+                if not span.first_revision - 1 <= reached < min(span.last_revision, until):
+                    continue
+                if isinstance(arrivals, str):
+                    problem = arrivals
+                    continue
+                names.append(segment.name)
+                reached, problem = min(span.last_revision, until), ""
+                arrived_at = from_milliseconds(arrivals[reached - span.first_revision])
+        if reached < until:
+            raise _unrecoverable(problem or f"The segment with revision {reached + 1} was deleted.", reached)
+        return names, arrived_at
+
+    async def _read(self, segment: Segment) -> Sequence[int] | str:
+        """Store the decrypted segment. Return the arrival of each revision, or why the segment is unusable."""
+        name, path = stored_name(self._schedule, segment.name), self._folder / segment.name
+        try:
+            stored = b"".join([chunk async for chunk in self._store.read(name)])
+            content = decrypt(segment, stored, self._identities)
+            arrivals = [record.arrived_ms for record in read_records(segment.span, content)]
+        except ObjectNotFoundError:
+            return f"Segment {name} was deleted."
+        except DamagedError as error:
+            return f"Segment {name} is damaged. {error}"
+        check_node_space(self._folder, len(content))
+        with translate_store_errors("write", str(path)):
+            path.write_bytes(content)
+        return arrivals
+
+
+def _has_revisions_in(span: Span, after: int, until: int) -> bool:
+    return max(span.first_revision, after + 1) <= min(span.last_revision, until)
+
+
+def _unrecoverable(cause: str, nearest_revision: int) -> AgentError:
+    message = f"{cause} The nearest recoverable point is revision {nearest_revision}."
+    return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
+
+
+@asynccontextmanager
+async def invalidating_on_failure(task: ReplayTask, store: BackupStore) -> AsyncIterator[None]:
+    """If a test finds the segments at fault, forbid replays of the revisions that it has covered."""
+    try:
+        yield
+    except AgentError as error:
+        if task.expected and error.code is ErrorCode.SEGMENT_DAMAGED:
+            await _invalidate(task, store)
+        raise
+
+
+async def _invalidate(task: ReplayTask, store: BackupStore) -> None:
+    base, expected = [await restorable_manifest(store, name) for name in (task.base, task.expected)]
+    span = Span(
+        timeline=Base.of(base).timeline,
+        first_revision=base.latest_revision + 1,
+        last_revision=expected.revision,
+        since_ms=to_milliseconds(parse_timestamp(base.started_at)),
+    )
+    with suppress(ObjectLockedError):  # An earlier attempt has written the marker.
+        await store.put(stored_name(parse_schedule_name(task.base), span.invalid_marker), b"")
+
+
+def read_task() -> ReplayTask:
+    return TypeAdapter(ReplayTask).validate_json(os.environ[TASK_VARIABLE])
+
+
+def read_plan(folder: Path) -> ReplayPlan:
+    return TypeAdapter(ReplayPlan).validate_json((folder / PLAN_FILE).read_bytes())
+
+
+async def main(folder: Path) -> None:
+    """Prepare the task in the environment."""
+    task, store = read_task(), open_store(os.environ)
+    async with invalidating_on_failure(task, store):
+        await prepare(task, store, folder)

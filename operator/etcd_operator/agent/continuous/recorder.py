@@ -1,0 +1,311 @@
+"""Record every revision of an etcd cluster in the store, until the pod is stopped.
+
+The recorder has no state apart from the store, and only ever adds files. It can therefore be killed at any time, and
+several can run at once. It follows the cluster through restores, because it reads the timeline from etcd.
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.backup.save import read_tls_identity
+from etcd_operator.agent.common.progress import serve_reports
+from etcd_operator.agent.continuous.codec import Record
+from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
+from etcd_operator.agent.continuous.listing import read_recording, stored_name
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport, RecorderTask
+from etcd_operator.core.continuous.segments import Recording, Segment, Span, timeline_of
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.helper.protocol import TASK_VARIABLE
+
+CONFIRM_SECONDS: Final = 1.0
+RETRY_SECONDS: Final = 1.0
+STORE_RETRY_SECONDS: Final = 5.0
+_WATCH_STALL_SECONDS: Final = 30.0
+#: While this much waits for the store, the recorder closes its watch. etcd's history then serves as the buffer.
+MAX_PENDING_BYTES: Final = 16 * 2**20
+_MAX_PENDING_SEGMENTS: Final = 1000
+#: A member loads all revisions that a watch is behind into memory. A new base is cheaper than a longer backlog.
+MAX_BACKLOG_REVISIONS: Final = 100_000
+#: For a lease that ended before the recorder could ask. The deletion of its keys follows in a later revision.
+ENDED_LEASE_TTL_SECONDS: Final = 5
+MAX_CACHED_LEASES: Final = 10_000
+#: How often the store is listed again, to notice segments that were deleted or marked as invalid.
+LIST_SECONDS: Final = 300.0
+#: The time for the last uploads after SIGTERM. It must be shorter than the pod's grace period.
+SHUTDOWN_SECONDS: Final = 8.0
+_CLOCK_PROBLEM: Final = (
+    "The clock of the recorder's node was set back. Until it has caught up, new writes can be recovered only by"
+    " revision. Check the node's time synchronization."
+)
+
+
+class _BacklogError(Exception):
+    """The store does not accept the segments as fast as they are produced."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Upload:
+    """A segment that waits for the store. `preceding_idle` is the cutter's `idle_span` before it."""
+
+    segment: Segment
+    content: bytes
+    preceding_idle: Span
+
+
+class Recorder:
+    """Copies revisions from etcd to the store. `clock` returns the Unix time in seconds."""
+
+    def __init__(self, task: RecorderTask, store: BackupStore, clock: Callable[[], float] = time.time) -> None:
+        self._task = task
+        self._store = store
+        self._clock = clock
+        self._latest_ms = 0
+        self._started_ms = self._now_ms()
+        self._recording: Recording | None = None
+        #: What was stored since the current listing began.
+        self._recent_spans: list[Span] = []
+        self._cutter: Cutter | None = None
+        self._pending: deque[_Upload] = deque()
+        self._has_pending = asyncio.Event()
+        self._lease_ttls: dict[int, int] = {}
+        #: The next revisions must not follow the stored ones, because they have another history.
+        self._has_diverged = False
+        self._etcd_problem = ""
+        self._store_problem = ""
+
+    def report(self) -> RecorderReport:
+        idle = self._cutter.idle_span if self._cutter else None
+        if self._pending:
+            idle = self._pending[0].preceding_idle
+        complete_ms = idle.until_ms if idle else 0
+        return RecorderReport(
+            recording=_newest(self._recording) if self._recording is not None else None,
+            idle=idle if complete_ms else None,
+            lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
+            problem=self._store_problem or self._etcd_problem,
+        )
+
+    async def run(self) -> None:
+        """Record until the task is canceled, and then store what has been received."""
+        while self._recording is None:
+            await self._list_store()
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._record_forever())
+                tasks.create_task(self._upload_forever())
+                tasks.create_task(self._list_forever())
+        except asyncio.CancelledError:
+            if self._cutter:
+                self._cutter.flush(self._now_ms())
+            with contextlib.suppress(StoreError, TimeoutError):
+                await asyncio.wait_for(self._upload_pending(), SHUTDOWN_SECONDS)
+            raise
+
+    def _now_ms(self) -> int:
+        """Return the time, which stands still while the node's clock is set back."""
+        self._latest_ms = max(self._latest_ms, int(self._clock() * 1000))
+        return self._latest_ms
+
+    def _setback_ms(self) -> int:
+        """Return how far the node's clock is behind an earlier reading."""
+        return max(self._latest_ms - int(self._clock() * 1000), 0)
+
+    # --- etcd
+
+    async def _record_forever(self) -> None:
+        while True:
+            try:
+                if not self._is_backlog_full():
+                    await self._record()
+            except* EtcdError as errors:
+                self._note_etcd_problem(f"Cannot watch etcd at {self._task.address}: {errors.exceptions[0]}.")
+            except* _BacklogError:
+                self._note_etcd_problem("The store is too slow for the rate of writes.")
+            if self._cutter and self._cutter.has_unsaved_revisions:
+                self._cutter.flush(self._now_ms())  # etcd may never return.
+            await asyncio.sleep(RETRY_SECONDS)
+
+    async def _record(self) -> None:
+        """Record until the connection fails. Each connection reads the certificate again."""
+        tls = read_tls_identity(Path(self._task.certificate)) if self._task.certificate else None
+        async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
+            cluster_id, revision = await reader.head()
+            cutter = self._cutter_for(timeline_of(self._task.namespace, hex_id(cluster_id)), revision)
+            has_advanced = asyncio.Event()
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
+                tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
+
+    def _cutter_for(self, timeline: str, revision: int) -> Cutter:
+        """Return the cutter that continues the timeline, whose present revision is given. Raises `EtcdError`."""
+        assert self._recording is not None
+        if self._cutter is None or self._cutter.timeline != timeline:
+            self._has_diverged = False
+            recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
+            self._start_after(timeline, recording.last_revision(timeline) or revision)
+        assert self._cutter is not None
+        recorded = self._cutter.last_revision
+        if revision < recorded or (self._has_diverged and revision == recorded):
+            self._has_diverged = True
+            cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
+            raise EtcdError(ErrorKind.OTHER, f"{cause}. To record again, change the store's prefix or path")
+        if self._has_diverged or revision - recorded > MAX_BACKLOG_REVISIONS:
+            self._has_diverged = False
+            self._skip_to(revision)
+        return self._cutter
+
+    def _skip_to(self, revision: int) -> None:
+        assert self._cutter is not None
+        print(f"Revisions {self._cutter.last_revision + 1} to {revision} are not recorded.", flush=True)
+        self._start_after(self._cutter.timeline, revision)
+
+    def _start_after(self, timeline: str, revision: int) -> None:
+        if self._cutter:
+            self._cutter.flush(self._now_ms())
+        self._lease_ttls.clear()
+        self._cutter = Cutter(
+            timeline,
+            revision,
+            interval_ms=int(self._task.interval_seconds * 1000),
+            recipients=self._task.recipients,
+            emit=self._enqueue,
+        )
+
+    async def _follow(
+        self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
+    ) -> None:
+        try:
+            async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
+                async for change in changes:
+                    if change.revision != cutter.last_revision + 1:
+                        raise EtcdError(ErrorKind.COMPACTED, f"revision {cutter.last_revision + 1} is missing")
+                    lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
+                    cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls))
+                    has_advanced.set()
+                    if self._is_backlog_full():
+                        raise _BacklogError
+        except EtcdError as error:
+            if error.kind == ErrorKind.COMPACTED and (head := await reader.head())[0] == cluster_id:
+                self._skip_to(head[1])
+            raise
+
+    async def _lease_ttl(self, reader: HistoryReader, lease_id: int) -> int:
+        if lease_id not in self._lease_ttls:
+            if len(self._lease_ttls) >= MAX_CACHED_LEASES:
+                del self._lease_ttls[next(iter(self._lease_ttls))]
+            self._lease_ttls[lease_id] = await reader.granted_ttl(lease_id) or ENDED_LEASE_TTL_SECONDS
+        return self._lease_ttls[lease_id]
+
+    async def _confirm_forever(
+        self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
+    ) -> None:
+        """Compare the watch with etcd's revision. This also detects a connection or a watch that hangs."""
+        while True:
+            asked_ms = self._now_ms()
+            present_id, revision = await reader.head()
+            if present_id != cluster_id or revision - cutter.last_revision > MAX_BACKLOG_REVISIONS:
+                raise EtcdError(ErrorKind.UNAVAILABLE, "the watch no longer follows the cluster")
+            while cutter.last_revision < revision:
+                has_advanced.clear()
+                try:
+                    await asyncio.wait_for(has_advanced.wait(), _WATCH_STALL_SECONDS)
+                except TimeoutError:
+                    raise EtcdError(ErrorKind.TIMEOUT, "the watch receives no events") from None
+            if self._setback_ms() > MAX_DELAY_MS:
+                self._note_etcd_problem(_CLOCK_PROBLEM)
+                cutter.flush(self._now_ms())
+                await asyncio.sleep(self._task.interval_seconds)
+            elif self._now_ms() - asked_ms <= MAX_DELAY_MS:
+                cutter.confirm(self._now_ms())
+                self._note_etcd_problem("")
+                await asyncio.sleep(CONFIRM_SECONDS)
+
+    def _note_etcd_problem(self, problem: str) -> None:
+        if problem != self._etcd_problem:
+            print(problem or "The watch is current.", flush=True)
+        self._etcd_problem = problem
+
+    # --- The store
+
+    def _enqueue(self, segment: Segment, content: bytes) -> None:
+        assert self._cutter is not None
+        self._pending.append(_Upload(segment, content, self._cutter.idle_span))
+        self._has_pending.set()
+
+    @property
+    def pending_bytes(self) -> int:
+        return sum(len(upload.content) for upload in self._pending)
+
+    def _is_backlog_full(self) -> bool:
+        return self.pending_bytes > MAX_PENDING_BYTES or len(self._pending) > _MAX_PENDING_SEGMENTS
+
+    async def _upload_forever(self) -> None:
+        while True:
+            await self._has_pending.wait()
+            try:
+                await self._upload_pending()
+                self._has_pending.clear()
+            except StoreError as error:
+                await self._pause_after(error)
+
+    async def _upload_pending(self) -> None:
+        """Store the segments in order, so that a crash leaves no gap. Raises `StoreError`."""
+        while self._pending:
+            segment, content = self._pending[0].segment, self._pending[0].content
+            # An upload that seemed to fail may have succeeded. Repeating it writes the same content.
+            with contextlib.suppress(ObjectLockedError):
+                await self._store.put(stored_name(self._task.schedule, segment.name), content)
+            assert self._recording is not None
+            self._pending.popleft()
+            self._recording = self._recording.with_spans([segment.span])
+            self._recent_spans.append(segment.span)
+            self._store_problem = ""
+
+    async def _list_forever(self) -> None:
+        while True:
+            await asyncio.sleep(LIST_SECONDS)
+            await self._list_store()
+
+    async def _list_store(self) -> None:
+        self._recent_spans.clear()
+        try:
+            recording = await read_recording(self._store, self._task.schedule)
+        except StoreError as error:
+            await self._pause_after(error)
+            return
+        self._recording = recording.with_spans(self._recent_spans)
+        if not self._pending:
+            self._store_problem = ""
+
+    async def _pause_after(self, error: StoreError) -> None:
+        print(error, flush=True)
+        self._store_problem = str(error)
+        await asyncio.sleep(STORE_RETRY_SECONDS)
+
+
+def _newest(recording: Recording) -> Recording:
+    """Limit the size of a report. Revisions increase across restores, so the highest ones are the most recent."""
+    spans = sorted(recording.spans, key=lambda span: span.last_revision)[-MAX_REPORTED_SPANS:]
+    invalid = sorted(recording.invalid, key=lambda span: span.last_revision)[-MAX_REPORTED_SPANS:]
+    return replace(Recording().with_spans(spans), invalid=tuple(invalid))
+
+
+async def main() -> None:
+    """Run the task in the environment, and serve its report."""
+    recorder = Recorder(TypeAdapter(RecorderTask).validate_json(os.environ[TASK_VARIABLE]), open_store(os.environ))
+    async with await serve_reports(recorder.report):
+        await recorder.run()

@@ -1,0 +1,182 @@
+"""Reads etcd's revisions from a watch, and writes them to a scratch etcd. All methods can raise `EtcdError`."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+import grpc.aio
+from aetcd import rpc
+
+from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
+from etcd_operator.core.etcd.model import Endpoint
+
+#: etcd splits a watch response at its `max-request-bytes`, which users can raise.
+_MAX_MESSAGE_BYTES: Final = 256 * 2**20
+#: A fixed flow control window limits the data that gRPC buffers.
+_STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 4 * 2**20))
+#: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
+_REQUIRE_LEADER: Final = (("hasleader", "true"),)
+_READ_TIMEOUT_SECONDS: Final = 5.0
+#: One revision can have millions of events, and the scratch etcd has no other client.
+_SCRATCH_TIMEOUT_SECONDS: Final = 3600.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Change:
+    """All events of one revision.
+
+    Attributes:
+        events: The events in their order, as a serialized WatchResponse.
+        lease_ids: The leases that its puts attach keys to.
+    """
+
+    revision: int
+    events: bytes
+    lease_ids: tuple[int, ...]
+
+
+@contextmanager
+def _etcd_errors() -> Iterator[None]:
+    try:
+        yield
+    except grpc.aio.AioRpcError as error:
+        raise error_from(error.code().name, error.details() or "") from None
+
+
+class _Connection:
+    def __init__(self, endpoint: Endpoint) -> None:
+        self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
+        self._keys = rpc.KVStub(self._channel)
+        self._leases = rpc.LeaseStub(self._channel)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._channel.close()
+
+    async def head(self) -> tuple[int, int]:
+        """Return the cluster ID and the revision. A quorum confirms that no acknowledged write has a higher one."""
+        with _etcd_errors():
+            request = rpc.RangeRequest(key=b"\0", count_only=True)
+            header = (await self._keys.Range(request, timeout=_READ_TIMEOUT_SECONDS)).header
+        return header.cluster_id, header.revision
+
+
+class HistoryReader(_Connection):
+    """A connection to the etcd that is recorded."""
+
+    async def granted_ttl(self, lease_id: int) -> int:
+        """Return the seconds for which a lease was granted, or 0 if it has ended."""
+        with _etcd_errors():
+            request = rpc.LeaseTimeToLiveRequest(ID=lease_id)
+            return int((await self._leases.LeaseTimeToLive(request, timeout=_READ_TIMEOUT_SECONDS)).grantedTTL)
+
+    async def watch(self, cluster_id: int, after_revision: int) -> AsyncGenerator[Change, None]:
+        """Yield every later revision, without end. The error has the kind COMPACTED if one is no longer available."""
+        # Some releases omit deletions if a watch starts at the compacted revision (etcd-io/etcd#18089 and #19179).
+        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=after_revision, fragment=True)
+        call = rpc.WatchStub(self._channel).Watch(metadata=_REQUIRE_LEADER)
+        events: list[Any] = []
+        try:
+            with _etcd_errors():
+                await call.write(rpc.WatchRequest(create_request=create))
+                while (response := await call.read()) is not grpc.aio.EOF:
+                    _check_response(response, cluster_id)
+                    for event in response.events:
+                        if events and event.kv.mod_revision != events[0].kv.mod_revision:
+                            yield _take_change(events)
+                        if event.kv.mod_revision > after_revision:
+                            events.append(event)
+                    if events and not response.fragment:  # Only a fragment can end within a revision.
+                        yield _take_change(events)
+        except asyncio.InvalidStateError:  # gRPC raises this for a write to a call that has already failed.
+            raise error_from((await call.code()).name, await call.details() or "") from None
+        finally:
+            call.cancel()
+        raise EtcdError(ErrorKind.UNAVAILABLE, "etcd ended the watch")
+
+
+def _check_response(response: Any, cluster_id: int) -> None:
+    if response.header.cluster_id != cluster_id:
+        raise EtcdError(ErrorKind.UNAVAILABLE, "another etcd cluster responded")
+    if response.compact_revision:
+        raise EtcdError(ErrorKind.COMPACTED, f"the history before revision {response.compact_revision} is compacted")
+    if response.canceled:
+        raise error_from("UNKNOWN", response.cancel_reason or "the watch was canceled")
+
+
+def _take_change(events: list[Any]) -> Change:
+    """Return the events as one change, and empty the list."""
+    change = Change(
+        revision=events[0].kv.mod_revision,
+        events=rpc.WatchResponse(events=events).SerializeToString(),
+        lease_ids=tuple({event.kv.lease for event in events} - {0}),
+    )
+    events.clear()
+    return change
+
+
+class ScratchEtcd(_Connection):
+    """A connection to the temporary etcd of a replay."""
+
+    async def apply(self, change: Change) -> tuple[bool, int]:
+        """Write the events in one transaction, unless a key is not in the state that preceded them in the source.
+
+        Returns:
+            Whether the events were written, and the resulting revision.
+        """
+        request = rpc.TxnRequest()
+        for event in rpc.WatchResponse.FromString(change.events).events:
+            pair = event.kv
+            if event.type == rpc.Event.DELETE:
+                request.compare.add(key=pair.key, target=rpc.Compare.VERSION, result=rpc.Compare.GREATER, version=0)
+                request.success.add().request_delete_range.key = pair.key
+            else:
+                request.compare.add(key=pair.key, target=rpc.Compare.VERSION, version=pair.version - 1)
+                request.success.add(request_put=rpc.PutRequest(key=pair.key, value=pair.value, lease=pair.lease))
+        with _etcd_errors():
+            response = await self._keys.Txn(request, timeout=_SCRATCH_TIMEOUT_SECONDS)
+        return response.succeeded, response.header.revision
+
+    async def compact(self, revision: int) -> None:
+        """Discard the history before the revision, unless that has happened already."""
+        try:
+            with _etcd_errors():
+                request = rpc.CompactionRequest(revision=revision, physical=True)
+                await self._keys.Compact(request, timeout=_SCRATCH_TIMEOUT_SECONDS)
+        except EtcdError as error:
+            if error.kind != ErrorKind.COMPACTED:
+                raise
+
+    async def lease_ids(self) -> set[int]:
+        with _etcd_errors():
+            response = await self._leases.LeaseLeases(rpc.LeaseLeasesRequest(), timeout=_READ_TIMEOUT_SECONDS)
+        return {lease.ID for lease in response.leases}
+
+    async def grant_lease(self, lease_id: int, ttl_seconds: int) -> None:
+        with _etcd_errors():
+            request = rpc.LeaseGrantRequest(ID=lease_id, TTL=ttl_seconds)
+            await self._leases.LeaseGrant(request, timeout=_SCRATCH_TIMEOUT_SECONDS)
+
+    async def revoke_unused_leases(self, lease_ids: Iterable[int]) -> set[int]:
+        """Revoke those leases that have no keys, and return them. That does not change the revision."""
+        revoked = set()
+        with _etcd_errors():
+            for lease_id in lease_ids:
+                request = rpc.LeaseTimeToLiveRequest(ID=lease_id, keys=True)
+                if not (await self._leases.LeaseTimeToLive(request, timeout=_SCRATCH_TIMEOUT_SECONDS)).keys:
+                    revocation = rpc.LeaseRevokeRequest(ID=lease_id)
+                    await self._leases.LeaseRevoke(revocation, timeout=_SCRATCH_TIMEOUT_SECONDS)
+                    revoked.add(lease_id)
+        return revoked
+
+    async def renew_leases(self, lease_ids: Sequence[int]) -> dict[int, int]:
+        """Renew the leases, and return the seconds that each has now. That is 0 for a lease that has ended."""
+        requests = (rpc.LeaseKeepAliveRequest(ID=lease_id) for lease_id in lease_ids)
+        with _etcd_errors():
+            responses = self._leases.LeaseKeepAlive(requests, timeout=_SCRATCH_TIMEOUT_SECONDS)
+            return {response.ID: response.TTL async for response in responses}

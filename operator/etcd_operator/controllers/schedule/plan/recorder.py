@@ -1,0 +1,142 @@
+"""Runs the recorder of a schedule, starts the extra bases that it needs, and explains why it does not record."""
+
+from dataclasses import replace
+from datetime import timedelta
+from itertools import takewhile
+
+from etcd_operator.controllers.schedule.plan.runs import Run
+from etcd_operator.controllers.schedule.resources import (
+    recorder_deployment,
+    recorder_name,
+    recorder_policy,
+    recorder_policy_name,
+)
+from etcd_operator.controllers.schedule.state.observation import Observation
+from etcd_operator.controllers.schedule.state.recording import (
+    client_url,
+    current_base,
+    current_span,
+    recovery_windows,
+    should_record,
+)
+from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.helper.status import describe_start_problem
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import SETTINGS_DIGEST
+from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
+from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, Step
+
+#: A replay of this many revisions takes a few minutes. After them, a new base is faster.
+MAX_REPLAY_REVISIONS = 300_000
+#: The least time between an extra base and the previous one, and after a backup that failed.
+EXTRA_BASE_INTERVAL, FAILED_BASE_INTERVAL = timedelta(minutes=1), timedelta(minutes=5)
+MAX_BASE_DOUBLINGS = 8
+#: How long a new pod or a new timeline may take to be recorded before the schedule is Degraded.
+START_GRACE_PERIOD = timedelta(minutes=1)
+#: How often the recorder is asked for its report while it is current, while it starts, and during a problem.
+STEADY_POLL_SECONDS, STARTUP_POLL_SECONDS, BLOCKED_POLL_SECONDS = 20.0, 2.0, 10.0
+
+
+def plan_recorder(observed: Observation) -> tuple[Step, ...]:
+    """Create, update or delete the recorder. A foreign Deployment with its name is left alone."""
+    recorder, schedule = observed.recorder, observed.schedule
+    live, name = recorder.deployment, recorder_name(schedule)
+    delete_policy = Delete(kind="NetworkPolicy", name=recorder_policy_name(schedule), is_optional=True)
+    if _has_name_conflict(observed) or (live and live.is_terminating):
+        return ()
+    if not should_record(observed):
+        return (delete_policy, Delete(kind="Deployment", name=name, uid=live.uid)) if live else ()
+    if observed.cluster_spec is None or _describe_obstacle(observed):
+        return ()
+    deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image)
+    policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
+    settings = digest({"deployment": deployment, "policy": policy})
+    # Applying it again fits the resources into a LimitRange that has changed.
+    is_intact = live and live.replicas == 1 and live.condition("ReplicaFailure").status != "True"
+    if live and is_intact and live.annotations.get(SETTINGS_DIGEST) == settings:
+        return ()
+    deployment["metadata"]["annotations"][SETTINGS_DIGEST] = settings
+    return ApplyPolicy(manifest=policy) if policy else delete_policy, Apply(manifest=deployment)
+
+
+def _has_name_conflict(observed: Observation) -> bool:
+    live = observed.recorder.deployment
+    owners = (live.metadata.get("ownerReferences") or ()) if live else ()
+    return live is not None and all(owner.get("uid") != observed.schedule.metadata.uid for owner in owners)
+
+
+def _describe_obstacle(observed: Observation) -> str:
+    """Return why the recorder cannot be created, or ""."""
+    recorder, volume = observed.recorder, observed.schedule.spec.store.volume
+    if _has_name_conflict(observed):
+        return f"Deployment {recorder_name(observed.schedule)} belongs to something else. Delete it."
+    if not recorder.image:
+        return "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
+    if volume and not (recorder.claim and "ReadWriteMany" in recorder.claim.spec.get("accessModes", ())):
+        return (
+            f"The recorder and the backups use PersistentVolumeClaim {volume.claim_name} at the same time. Use a claim"
+            " with the access mode ReadWriteMany, or an object store."
+        )
+    return ""
+
+
+def find_extra_base(observed: Observation) -> Run | None:
+    """Return the backup that the recorded revisions need: on a new timeline, after a gap, or after many revisions."""
+    span, base = current_span(observed), current_base(observed)
+    if span is None or observed.running_backups or (base and span.last_revision - base.revision < MAX_REPLAY_REVISIONS):
+        return None
+    last = observed.backups[-1] if observed.backups else None
+    # Retention keeps a backup that is stored but corrupt or unverified. Repeating it at a fixed rate fills the store.
+    stored_in_vain = sum(backup.completed for backup in takewhile(lambda item: not item.good, observed.backups[::-1]))
+    delay = FAILED_BASE_INTERVAL * 2 ** min(stored_in_vain, MAX_BASE_DOUBLINGS)
+    if last and not last.good and observed.at - last.created_at < delay:
+        return None
+    is_repeated = last and last.is_extra and last.cluster_id == observed.cluster.cluster_id
+    if last and is_repeated and observed.at - last.created_at < EXTRA_BASE_INTERVAL:
+        return None
+    return Run(scheduled_at=observed.at, is_extra=True)
+
+
+def find_recording_problem(observed: Observation) -> Problem | None:
+    """Return why the latest writes cannot be recovered, or None if they can be, or need not be."""
+    if not observed.schedule.spec.continuous.enabled or observed.is_suspended or observed.cluster_spec is None:
+        return None
+    if not should_record(observed):
+        return _waiting(f"Waiting for EtcdCluster {observed.schedule.spec.cluster_ref.name} to serve clients.")
+    if current_span(observed) is None:
+        return _describe_recorder(observed)
+    if not any(window.end is None for window in recovery_windows(observed)):
+        return _waiting("Waiting for a backup from which the recorded revisions can be replayed.")
+    return None
+
+
+def _describe_recorder(observed: Observation) -> Problem:
+    recorder, name = observed.recorder, recorder_name(observed.schedule)
+    pod, report = recorder.pod, recorder.report
+    if obstacle := _describe_obstacle(observed):
+        return not_recording(obstacle)
+    if recorder.deployment and (failure := recorder.deployment.condition("ReplicaFailure")).status == "True":
+        cause = f"Deployment {name} cannot create its pod: {failure.message[:MAX_CAUSE_CHARACTERS]}"
+        return not_recording(sentences(cause, "Adjust that quota or policy, or set spec.resources."))
+    if pod and not report and (cause := describe_start_problem(pod, recorder.warnings, observed.at)):
+        return not_recording(cause)
+    newest = pod or recorder.deployment
+    is_starting = newest is None or newest.age(observed.at) < START_GRACE_PERIOD
+    if report is None and not is_starting:
+        return not_recording(
+            f"The operator cannot read the state of Deployment {name} on port {PROGRESS_PORT}. Check its pod and the"
+            f" NetworkPolicies. To restart it, run `kubectl rollout restart deployment/{name}`."
+        )
+    if report is None or report.lag_seconds < START_GRACE_PERIOD.total_seconds():
+        return _waiting("Waiting for the recorder to catch up.")
+    return not_recording(report.problem[:MAX_CAUSE_CHARACTERS] or "It cannot keep up. Raise its CPU in spec.resources.")
+
+
+def not_recording(cause: str) -> Problem:
+    message = sentences("The latest writes are not recorded.", cause)
+    return Problem(reason=ScheduleReason.NOT_RECORDING, message=message, requeue_after=BLOCKED_POLL_SECONDS)
+
+
+def _waiting(message: str) -> Problem:
+    return replace(not_recording(""), message=message, transient=True, requeue_after=STARTUP_POLL_SECONDS)

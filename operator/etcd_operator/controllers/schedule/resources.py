@@ -1,0 +1,149 @@
+"""Builds the Deployment of a schedule's recorder and its NetworkPolicy.
+
+A Deployment keeps recording while the operator is down. Its rollout starts the new pod first, so that it leaves no gap.
+"""
+
+import json
+from dataclasses import asdict, replace
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.store_access import (
+    AGENT_USER,
+    ETCD_CLIENT_PATH,
+    store_access,
+    store_url,
+    with_etcd_client,
+)
+from etcd_operator.core.backup.store_pod import has_extra_containers, owned_metadata, store_container, store_pod_name
+from etcd_operator.core.continuous.protocol import RecorderTask
+from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
+from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE
+from etcd_operator.core.helper.settings import apply_settings, helper_settings, layer_settings
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import (
+    CLIENT_PORT,
+    HELPER_FOR,
+    SETTINGS_DIGEST,
+    STORE_POD_LABEL,
+    Manifest,
+    proxy_selector,
+    selector_labels,
+)
+from etcd_operator.core.kube.network_policy import (
+    allow_dns,
+    allow_from,
+    allow_object_store,
+    allow_to,
+    operator_pods,
+    pods,
+    policy_spec,
+)
+from etcd_operator.core.kube.pod_security import restricted_pod
+
+#: By default, a pod stays on a failed node for five minutes. A kube-apiserver compacts the history after that time.
+_NODE_FAILURE_TOLERATIONS = [
+    {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 20}
+    for taint in ("not-ready", "unreachable")
+]
+
+
+def recorder_name(schedule: EtcdBackupSchedule) -> str:
+    return f"{schedule.metadata.name}-recorder"
+
+
+def recorder_selector(schedule: EtcdBackupSchedule) -> dict[str, str]:
+    return {STORE_POD_LABEL: recorder_name(schedule)}
+
+
+def recorder_policy_name(schedule: EtcdBackupSchedule) -> str:
+    """The name contains the UID, so that it cannot be that of a policy that the user wrote for the recorder."""
+    return store_pod_name(schedule, "recorder")
+
+
+def destination_digest(schedule: EtcdBackupSchedule) -> str:
+    """Identify where and for whom a recorder's pod stores segments. A pod with another digest is outdated."""
+    spec = schedule.spec
+    return digest({"store": store_url(spec.store), "recipients": spec.encryption and spec.encryption.recipients})
+
+
+def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str) -> Manifest:
+    """Build the Deployment. `url` is that of the cluster's client Service, which stays the same in all operations."""
+    spec, metadata, has_tls = schedule.spec, _metadata(schedule, cluster), url.startswith("https://")
+    task = RecorderTask(
+        namespace=schedule.metadata.namespace,
+        schedule=schedule.metadata.name,
+        address=url.partition("://")[2],
+        certificate=ETCD_CLIENT_PATH if has_tls else "",
+        recipients=spec.encryption.recipients if spec.encryption else (),
+        interval_seconds=spec.continuous.interval.total_seconds(),
+    )
+    access = with_etcd_client(store_access(spec.store, schedule.metadata.name), spec.cluster_ref.name, has_tls=has_tls)
+    access = replace(access, env=(*access.env, {"name": TASK_VARIABLE, "value": json.dumps(asdict(task))}))
+    container = store_container(access, image, "recorder", "record")
+    container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
+    container["readinessProbe"] = {"tcpSocket": {"port": PROGRESS_PORT}, "periodSeconds": 2}
+    pod = helper_pod(
+        Purpose.RECORDER,
+        schedule.metadata.name,
+        metadata={
+            "labels": {**access.labels, **recorder_selector(schedule)},
+            "annotations": {HELPER_FOR: metadata["annotations"][HELPER_FOR]},
+        },
+        spec={
+            "restartPolicy": "Always",
+            "terminationGracePeriodSeconds": 10,
+            "securityContext": restricted_pod(AGENT_USER),
+            "volumes": list(access.volumes),
+        },
+        containers=[container],
+    )
+    pod = apply_settings(pod, layer_settings(helper_settings(cluster), spec.helpers))
+    pod["spec"]["tolerations"] = [*pod["spec"].get("tolerations", ()), *_NODE_FAILURE_TOLERATIONS]
+    pod["metadata"]["annotations"][SETTINGS_DIGEST] = destination_digest(schedule)
+    if access.service_account:
+        pod["spec"]["serviceAccountName"] = access.service_account
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": metadata,
+        "spec": {
+            "replicas": 1,
+            "revisionHistoryLimit": 1,
+            "minReadySeconds": 5,  # The new pod needs this time to catch up.
+            "selector": {"matchLabels": recorder_selector(schedule)},
+            "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}},
+            "template": {"metadata": pod["metadata"], "spec": pod["spec"]},
+        },
+    }
+
+
+def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, operator_namespace: str) -> Manifest | None:
+    """Build the NetworkPolicy, or return None if the EtcdCluster disables them."""
+    if cluster.access.network_policy == "Disabled":
+        return None
+    name, selector = schedule.spec.cluster_ref.name, {"matchLabels": recorder_selector(schedule)}
+    ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
+    egress = [allow_to(pods(labels), CLIENT_PORT) for labels in (proxy_selector(name), selector_labels(name))]
+    if schedule.spec.store.volume is None:
+        egress.append(allow_object_store(cluster.access))
+    spec = policy_spec(selector, ingress=ingress, egress=[*egress, *allow_dns()])
+    if not may_have_egress_rules(schedule, cluster):
+        spec = {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress}
+    metadata = {**_metadata(schedule, cluster), "name": recorder_policy_name(schedule)}
+    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
+
+
+def may_have_egress_rules(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> bool:
+    """Anyone who can create a schedule could otherwise add a container that escapes the namespace's egress rules."""
+    return bool(cluster.access.backups_to) or not has_extra_containers(schedule.spec.helpers)
+
+
+def _metadata(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> Manifest:
+    owned, extra = owned_metadata(schedule), cluster.object_metadata.common
+    return {
+        **owned,
+        "name": recorder_name(schedule),
+        "labels": {**extra.labels, **purpose_labels(Purpose.RECORDER)},
+        "annotations": {**extra.annotations, **owned["annotations"]},
+    }

@@ -1,0 +1,100 @@
+"""Combines the recorder's report with the schedule's backups into what can be recovered."""
+
+from datetime import datetime, timedelta
+
+from etcd_operator.api.continuous import RecoveryWindow
+from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.core.continuous.segments import Recording, Span, cluster_id_of, from_milliseconds, timeline_of
+from etcd_operator.core.continuous.windows import Base, Window, find_windows
+
+#: How far beyond its interval the recorder may be behind before it counts as stopped. This covers an election, a
+#: restart of its connection and a slow upload.
+MAX_EXTRA_LAG_SECONDS = 30.0
+#: A window that starts this close to the end of a hibernation follows that hibernation.
+MAX_RESUME_DELAY = timedelta(minutes=10)
+
+
+def should_record(observed: Observation) -> bool:
+    is_enabled = observed.schedule.spec.continuous.enabled and not observed.is_suspended
+    return is_enabled and observed.cluster_spec is not None and bool(client_url(observed))
+
+
+def client_url(observed: Observation) -> str:
+    endpoints = observed.cluster.endpoints
+    return (endpoints.client if endpoints and observed.cluster.bootstrap else None) or ""
+
+
+def current_span(observed: Observation) -> Span | None:
+    """Return the end of the recording if the recorder keeps up with the cluster's present data, otherwise None."""
+    report, interval = observed.recorder.report, observed.schedule.spec.continuous.interval
+    if not should_record(observed) or report is None or report.idle is None:
+        return None
+    is_on_time = report.lag_seconds <= interval.total_seconds() + MAX_EXTRA_LAG_SECONDS
+    return report.idle if is_on_time and cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
+
+
+def base_of(observed: Observation, backup: BackupRecord) -> Base:
+    """The status of an EtcdBackup lacks the upper bound of its revision, which only a replay needs."""
+    return Base(
+        name=backup.name,
+        timeline=timeline_of(observed.schedule.metadata.namespace, backup.cluster_id),
+        revision=backup.revision,
+        latest_revision=backup.revision,
+        completed_at=backup.completed_at or backup.created_at,
+    )
+
+
+def bases(observed: Observation) -> list[Base]:
+    return [base_of(observed, backup) for backup in observed.base_backups]
+
+
+def current_base(observed: Observation) -> Base | None:
+    """Return the latest base from which a replay reaches the present, or None."""
+    span, recording = current_span(observed), observed.recorder.recording or Recording()
+    if span is None:
+        return None
+    related = (base for base in reversed(bases(observed)) if base.timeline == span.timeline)
+    return next((base for base in related if recording.reach(base.timeline, base.revision) >= span.last_revision), None)
+
+
+def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
+    """Return the value of `status.recoveryWindows`."""
+    recording, span = observed.recorder.recording, current_span(observed)
+    if recording is None:
+        return tuple(
+            filter(None, (_keep(observed, window) for window in observed.schedule.status.recovery_windows or ()))
+        )
+    windows = find_windows(bases(observed), recording.with_spans([span] if span else []))
+    return tuple(
+        RecoveryWindow(
+            cluster_id=cluster_id_of(window.timeline),
+            start=window.start,
+            end=None if span and _grows_with(window, span) else window.end,
+            after_hibernation=_follows_hibernation(observed, window) or None,
+        )
+        for window in windows[-MAX_RECOVERY_WINDOWS:]
+    )
+
+
+def _follows_hibernation(observed: Observation, window: Window) -> bool:
+    resumed_at, reported = observed.cluster.resumed_at, observed.schedule.status.recovery_windows or ()
+    is_known = any(earlier.after_hibernation and earlier.start == window.start for earlier in reported)
+    return is_known or (resumed_at is not None and abs(window.start - resumed_at) < MAX_RESUME_DELAY)
+
+
+def _grows_with(window: Window, span: Span) -> bool:
+    return window.timeline == span.timeline and window.end >= from_milliseconds(span.until_ms).replace(microsecond=0)
+
+
+def _keep(observed: Observation, window: RecoveryWindow) -> RecoveryWindow | None:
+    """Reduce a reported window to what is still certain, while no recorder has said what the store has.
+
+    The operator created each backup, and would have closed the window then if the recorder had stopped.
+    """
+    backups = [backup for backup in observed.base_backups if backup.cluster_id == window.cluster_id]
+    if not backups:
+        return None
+    start = max(window.start, base_of(observed, backups[0]).usable_from)
+    end: datetime = window.end or max(start, backups[-1].created_at)
+    return window.model_copy(update={"start": start, "end": end}) if start <= end else None

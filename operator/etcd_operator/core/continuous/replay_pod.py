@@ -1,0 +1,164 @@
+"""Builds the pod of a replay, and interprets its result for an EtcdRestore or a new EtcdCluster."""
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from pydantic import TypeAdapter
+
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.continuous import RecoveryTarget
+from etcd_operator.api.encryption import Decryption
+from etcd_operator.api.resource import CustomResource
+from etcd_operator.api.restore import MAX_RESTORE_TIMEOUT, RestoreSource
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.scratch_etcd import (
+    SCRATCH_FOLDER,
+    SCRATCH_MOUNT,
+    scratch_containers,
+    with_scratch_folder,
+)
+from etcd_operator.core.backup.store_access import StoreAccess, store_url, with_identity
+from etcd_operator.core.backup.store_pod import (
+    STORE_CONTAINER,
+    STORE_POD_POLL_SECONDS,
+    StoreRun,
+    StoreTask,
+    restore_source_in,
+    store_container,
+    store_pod_name,
+)
+from etcd_operator.core.continuous.protocol import ReplayTask
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE, ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.settings import helper_settings
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import Problem, sentences
+
+#: A range deletion is replayed as one transaction with an operation for each key. The source has enforced its quota.
+SCRATCH_FLAGS = (
+    "--max-txn-ops=1000000000",
+    f"--max-request-bytes={2**31 - 2**20}",
+    f"--quota-backend-bytes={2**40}",
+    "--snapshot-count=10000",
+)
+#: The errors that no retry and no change of the restore's other fields can correct.
+_FINAL_ERRORS = (
+    ErrorCode.BACKUP_AMBIGUOUS,
+    ErrorCode.BACKUP_DAMAGED,
+    ErrorCode.BACKUP_NOT_FOUND,
+    ErrorCode.MANIFEST_UNREADABLE,
+    ErrorCode.SEGMENT_DAMAGED,
+    ErrorCode.TARGET_NOT_RECOVERABLE,
+    ErrorCode.VERIFICATION_FAILED,
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplayPod(StoreTask):
+    """A replay. `cluster` provides the etcd image, and `identity` names the Secret with the private keys, if any."""
+
+    replay: ReplayTask
+    cluster: EtcdClusterSpec
+    identity: str | None
+    arguments: tuple[str, ...] = ("replay", SCRATCH_FOLDER)
+    deadline_seconds: int = int(MAX_RESTORE_TIMEOUT.total_seconds())
+
+    @property
+    def id(self) -> str:
+        store = self.store.model_dump(mode="json", exclude_defaults=True)
+        image = self.cluster.image.reference(self.replay.etcd_version)
+        return digest(
+            {
+                "store": store,
+                "replay": self._replay_json,
+                "identity": self.identity,
+                "etcd": [image, self.cluster.resources],
+            }
+        )
+
+    @property
+    def _replay_json(self) -> str:
+        return TypeAdapter(ReplayTask).dump_json(self.replay).decode()
+
+    def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
+        """Build the containers. See `agent.continuous` for those that run the agent."""
+        access = with_scratch_folder(with_identity(access, self.identity) if self.identity else access)
+        access = replace(access, env=(*access.env, {"name": TASK_VARIABLE, "value": self._replay_json}))
+        restore, etcd = scratch_containers(self.cluster, self.replay.etcd_version, *SCRATCH_FLAGS)
+        without_store = StoreAccess(env=(), mounts=(SCRATCH_MOUNT,))
+        leases = store_container(without_store, image, "leases", "replay-leases", SCRATCH_FOLDER)
+        probe = {"tcpSocket": {"port": PROGRESS_PORT}, "periodSeconds": 1, "failureThreshold": 120}
+        return access, [
+            store_container(access, image, "fetch", "replay-fetch", SCRATCH_FOLDER),
+            restore,
+            {**leases, "restartPolicy": "Always", "startupProbe": probe},
+            etcd,
+            store_container(access, image, STORE_CONTAINER, *self.arguments),
+        ]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplaySource:
+    """Where a recovery finds its input. See `ReplayTask` for the other fields."""
+
+    store: Store
+    schedule: str = ""
+    cluster: str = ""
+    base: str = ""
+
+
+def recovery_run(
+    owner: CustomResource,
+    source: ReplaySource,
+    target: RecoveryTarget,
+    decryption: Decryption | None,
+    cluster: EtcdClusterSpec,
+    version: str,
+) -> StoreRun:
+    """Describe the replay for a `recoveryTarget`. Its etcd has the version and the settings of the restored cluster."""
+    # The user can correct the target of a new cluster. An earlier result must not count then.
+    result_id = digest(
+        {"owner": owner.metadata.uid, "from": [source.schedule, source.base], **target.model_dump(mode="json")}
+    )
+    replay = ReplayTask(
+        schedule=source.schedule,
+        cluster=source.cluster,
+        base=source.base,
+        target=Target(time=target.time, revision=target.revision),
+        result=f"{owner.metadata.name}-replay-{result_id[:8]}",
+        result_id=result_id,
+        etcd_version=version,
+    )
+    task = ReplayPod(
+        name=replay_pod_name(owner),
+        store=source.store,
+        settings=helper_settings(cluster),
+        access=cluster.access,
+        replay=replay,
+        cluster=cluster,
+        identity=decryption.identity_ref.name if decryption else None,
+    )
+    return StoreRun(owner=owner, task=task)
+
+
+def replay_pod_name(owner: CustomResource) -> str:
+    return store_pod_name(owner, "replay")
+
+
+def recovered_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
+    """Return the backup that the replay has stored, or why there is none."""
+    result = run.result
+    if isinstance(result, Succeeded) and result.result:
+        return restore_source_in(run.task.store, result.result)
+    if isinstance(result, Failed) and result.code in _FINAL_ERRORS:
+        message = sentences("No data was restored.", result.message)
+        return Problem(reason=RestoreReason.TARGET_NOT_RECOVERABLE, message=message)
+    cause = run.describe_problem(now)
+    return Problem(
+        reason=RestoreReason.WAITING_FOR_BACKUP,
+        message=sentences(f"Pod {run.task.name} is replaying the revisions in {store_url(run.task.store)}", cause),
+        transient=not cause,
+        requeue_after=STORE_POD_POLL_SECONDS,
+    )

@@ -1,0 +1,178 @@
+"""The names of segments, and the summary of many segments. `agent.continuous.codec` defines their content."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Final, Self
+
+CHECKSUM_CHARS: Final = 32
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_REVISIONS: Final = r"([a-z0-9-]{1,63}\.[0-9a-f]{1,16})\.(\d{19})-(\d{19})"
+_SEGMENT_NAME: Final = re.compile(
+    rf"{_REVISIONS}\.(\d{{1,13}})-(\d{{1,13}})\.([0-9a-f]{{{CHECKSUM_CHARS}}})\.zst(\.age)?", re.ASCII
+)
+_INVALID_NAME: Final = re.compile(rf"{_REVISIONS}\.(\d{{1,13}})\.invalid", re.ASCII)
+
+
+def segment_folder(schedule: str) -> str:
+    """Return the name of the folder, next to the schedule's backups, that has its segments."""
+    return f"{schedule}.segments"
+
+
+def timeline_of(namespace: str, cluster_id: str) -> str:
+    """Name a timeline. A copy of the volumes in another namespace has the same cluster ID, but another history."""
+    return f"{namespace}.{cluster_id}"
+
+
+def cluster_id_of(timeline: str) -> str:
+    return timeline.rpartition(".")[2]
+
+
+def to_milliseconds(time: datetime) -> int:
+    """Return the Unix time in milliseconds, rounded down."""
+    return (time - _EPOCH) // timedelta(milliseconds=1)
+
+
+def from_milliseconds(milliseconds: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=milliseconds)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Span:
+    """Consecutive revisions of a timeline, and the period in which the recorder received them without delay.
+
+    Attributes:
+        first_revision, last_revision: Both are included. A span without revisions has `last_revision` one below
+            `first_revision`. It shows that etcd was idle.
+        since_ms, until_ms: Unix times in milliseconds. Both are 0 if the recorder caught up on the revisions later, so
+            that their times are unknown.
+    """
+
+    timeline: str
+    first_revision: int
+    last_revision: int
+    since_ms: int = 0
+    until_ms: int = 0
+
+    @property
+    def is_timed(self) -> bool:
+        return self.until_ms > 0
+
+    @property
+    def is_plausible(self) -> bool:
+        """Whether a file name could describe the span."""
+        return self.first_revision <= self.last_revision + 1 and all(
+            0 <= ms < 10**13 for ms in (self.since_ms, self.until_ms)
+        )
+
+    @property
+    def invalid_marker(self) -> str:
+        """The name of the file that forbids a replay of these revisions, which were written after `since_ms`."""
+        return f"{_revision_range(self)}.{self.since_ms}.invalid"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Segment:
+    """An immutable file with whole revisions. `checksum` is the start of the file's SHA-256 digest in hexadecimal."""
+
+    span: Span
+    checksum: str
+    is_encrypted: bool
+
+    @property
+    def name(self) -> str:
+        suffix = ".age" if self.is_encrypted else ""
+        return f"{_revision_range(self.span)}.{self.span.since_ms}-{self.span.until_ms}.{self.checksum}.zst{suffix}"
+
+    @classmethod
+    def parse(cls, name: str) -> Self | None:
+        """Return None if the file is not a segment."""
+        if (match := _SEGMENT_NAME.fullmatch(name)) is None:
+            return None
+        span = replace(_matched_span(match), until_ms=int(match[5]))
+        is_valid = span.is_plausible and span.since_ms <= span.until_ms
+        return cls(span=span, checksum=match[6], is_encrypted=bool(match[7])) if is_valid else None
+
+
+def _revision_range(span: Span) -> str:
+    """The revisions are padded, so that a store lists the files of a timeline in order."""
+    return f"{span.timeline}.{span.first_revision:019d}-{span.last_revision:019d}"
+
+
+def _matched_span(match: re.Match[str]) -> Span:
+    return Span(timeline=match[1], first_revision=int(match[2]), last_revision=int(match[3]), since_ms=int(match[4]))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Recording:
+    """What the segments of a schedule cover. Its size depends on the number of interruptions, not of segments.
+
+    Attributes:
+        spans: Sorted by timeline and revision. They can overlap.
+        invalid: The revisions that failed a test, and must not be replayed.
+    """
+
+    spans: tuple[Span, ...] = ()
+    invalid: tuple[Span, ...] = ()
+
+    def with_files(self, names: Iterable[str]) -> Self:
+        """Add files of the segment folder, in any order. Other files are ignored."""
+        spans, invalid = [], list(self.invalid)
+        for name in names:
+            if segment := Segment.parse(name):
+                spans.append(segment.span)
+            elif match := _INVALID_NAME.fullmatch(name):
+                invalid.append(_matched_span(match))
+        return replace(self.with_spans(spans), invalid=tuple(dict.fromkeys(invalid)))
+
+    def with_spans(self, added: Iterable[Span]) -> Self:
+        spans = sorted((*self.spans, *added), key=_position)
+        timed = _join(span for span in spans if span.is_timed)
+        late = _join(span for span in spans if not span.is_timed)
+        return replace(self, spans=tuple(sorted((*timed, *late), key=_position)))
+
+    def of_timeline(self, timeline: str) -> list[Span]:
+        return [span for span in self.spans if span.timeline == timeline]
+
+    def last_revision(self, timeline: str) -> int:
+        """Return the highest recorded revision, whether or not it can be replayed, or 0 if there is none."""
+        return max((span.last_revision for span in self.of_timeline(timeline)), default=0)
+
+    def reach(self, timeline: str, revision: int) -> int:
+        """Return the highest revision to which a replay can advance from `revision`."""
+        reached = revision
+        for span in self.of_timeline(timeline):
+            if span.first_revision <= reached + 1:
+                reached = max(reached, span.last_revision)
+        limits = (span.first_revision - 1 for span in self.invalid_after(timeline, revision))
+        return max(revision, min((reached, *limits)))
+
+    def invalid_after(self, timeline: str, revision: int) -> list[Span]:
+        return [span for span in self.invalid if span.timeline == timeline and span.last_revision > revision]
+
+
+def _position(span: Span) -> tuple[str, int, int]:
+    return span.timeline, span.first_revision, span.since_ms
+
+
+def _join(spans: Iterable[Span]) -> list[Span]:
+    """Join sorted spans that touch or overlap both in their revisions and in their times."""
+    joined: list[Span] = []
+    for span in spans:
+        if joined and _continues(joined[-1], span):
+            joined[-1] = replace(
+                joined[-1],
+                last_revision=max(joined[-1].last_revision, span.last_revision),
+                since_ms=min(joined[-1].since_ms, span.since_ms),
+                until_ms=max(joined[-1].until_ms, span.until_ms),
+            )
+        else:
+            joined.append(span)
+    return joined
+
+
+def _continues(earlier: Span, later: Span) -> bool:
+    has_no_gap = later.first_revision <= earlier.last_revision + 1
+    has_no_pause = later.since_ms <= earlier.until_ms and earlier.since_ms <= later.until_ms
+    return earlier.timeline == later.timeline and has_no_gap and has_no_pause

@@ -1,0 +1,159 @@
+"""Computes what can be recovered from bases and segments, and chooses the base for a target."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Self
+
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.continuous.segments import Recording, from_milliseconds, timeline_of
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
+from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
+from etcd_operator.core.problem import list_names
+
+_SECOND = timedelta(seconds=1)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Base:
+    """A backup from which a replay can start.
+
+    Attributes:
+        revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
+        completed_at: Rounded down to a whole second.
+    """
+
+    name: str
+    timeline: str
+    revision: int
+    latest_revision: int
+    completed_at: datetime
+
+    @classmethod
+    def of(cls, manifest: BackupManifest) -> Self:
+        return cls(
+            name=manifest.name,
+            timeline=timeline_of(manifest.namespace, manifest.cluster_id),
+            revision=manifest.revision,
+            latest_revision=manifest.latest_revision,
+            completed_at=parse_timestamp(manifest.completed_at),
+        )
+
+    @property
+    def usable_from(self) -> datetime:
+        """A time that follows all revisions in the snapshot."""
+        return self.completed_at + _SECOND
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Window:
+    """A period in which every moment can be recovered, including `start` and `end`."""
+
+    timeline: str
+    start: datetime
+    end: datetime
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Target:
+    """The point to recover. Without a field, it is the latest one."""
+
+    time: datetime | None = None
+    revision: int | None = None
+
+    def __str__(self) -> str:
+        if self.time:
+            return timestamp(self.time)
+        return f"revision {self.revision}" if self.revision else "the latest revision"
+
+
+def find_windows(bases: Sequence[Base], recording: Recording) -> list[Window]:
+    """Return the windows, oldest first. Their times are whole seconds, so that a user can repeat them as a target."""
+    windows: list[Window] = []
+    parts = (window for base in bases for window in _windows_of_base(base, recording))
+    for window in sorted(parts, key=lambda window: (window.timeline, window.start)):
+        if windows and windows[-1].timeline == window.timeline and window.start <= windows[-1].end:
+            windows[-1] = replace(windows[-1], end=max(windows[-1].end, window.end))
+        else:
+            windows.append(window)
+    return sorted(windows, key=lambda window: window.start)
+
+
+def _windows_of_base(base: Base, recording: Recording) -> Iterator[Window]:
+    """Yield the periods that a replay from this base can recover."""
+    reach = recording.reach(base.timeline, base.revision)
+    invalid_times = [span.since_ms for span in recording.invalid_after(base.timeline, base.revision)]
+    for span in recording.of_timeline(base.timeline):
+        start = max(base.usable_from, _round_up(from_milliseconds(span.since_ms)))
+        end = from_milliseconds(min((span.until_ms, *invalid_times))).replace(microsecond=0)
+        if start <= end and span.first_revision <= reach + 1 and base.latest_revision <= span.last_revision:
+            yield Window(timeline=base.timeline, start=start, end=end)
+
+
+def _round_up(time: datetime) -> datetime:
+    return time.replace(microsecond=0) + _SECOND if time.microsecond else time
+
+
+def choose_base(target: Target, bases: Sequence[Base], recording: Recording) -> Base | Failed:
+    """Return the latest base from which a replay reaches the target, or why there is none.
+
+    For the latest point, the caller must first rule out that the latest base lacks the data of earlier ones.
+    """
+    if not bases:
+        message = "The store has no usable backup of the schedule to start from. Check its prefix or path."
+        return Failed(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+    ordered = sorted(bases, key=lambda base: (base.completed_at, base.revision))
+    if target.time is None and target.revision is None:
+        return _choose_for_latest(ordered[-1], recording)
+    suitable = [base for base in ordered if _can_reach(base, target, recording)]
+    if not suitable:
+        message = f"Cannot recover {target}. {_describe_nearest(target, ordered, recording)}"
+        return Failed(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+    if len(latest_by_timeline := {base.timeline: base.name for base in suitable}) > 1:
+        message = (
+            f"Several etcd clusters have recorded {target}, such as those of the backups "
+            f"{list_names(list(latest_by_timeline.values()))}. Name the backup to start from."
+        )
+        return Failed(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
+    return suitable[-1]
+
+
+def _can_reach(base: Base, target: Target, recording: Recording) -> bool:
+    if target.time:
+        return any(window.start <= target.time <= window.end for window in _windows_of_base(base, recording))
+    return base.latest_revision <= (target.revision or 0) <= recording.reach(base.timeline, base.revision)
+
+
+def _choose_for_latest(base: Base, recording: Recording) -> Base | Failed:
+    """Refuse if the store shows later writes than the replay would restore."""
+    reach = max(recording.reach(base.timeline, base.revision), base.latest_revision)
+    ends = (from_milliseconds(span.until_ms) for span in recording.of_timeline(base.timeline))
+    end = max((base.usable_from, *ends))
+    if recording.last_revision(base.timeline) > reach:
+        cause = "segments before it are missing or invalid"
+    elif any(span.timeline != base.timeline and from_milliseconds(span.since_ms) > end for span in recording.spans):
+        cause = "no backup has completed since the cluster was restored or created again"
+    else:
+        return base
+    message = f"Cannot recover the latest revision, because {cause}. The nearest recoverable point is revision {reach}."
+    return Failed(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+
+
+def _describe_nearest(target: Target, bases: Sequence[Base], recording: Recording) -> str:
+    """Name the recoverable points just before and just after the target."""
+    if time := target.time:
+        windows = find_windows(bases, recording)
+        earlier = max((window.end for window in windows if window.end < time), default=None)
+        later = min((window.start for window in windows if window.start > time), default=None)
+        points = [timestamp(point) for point in (earlier, later) if point]
+    else:
+        revision = target.revision or 0
+        ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
+        lower = max((end for end in ends if end < revision), default=None)
+        higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
+        points = [f"revision {point}" for point in (lower, higher) if point]
+    if not points:
+        return "No period is recorded yet. Restore a backup without recoveryTarget."
+    if len(points) == 1:
+        return f"The nearest recoverable point is {points[0]}."
+    return f"The nearest recoverable points are {' and '.join(points)}."

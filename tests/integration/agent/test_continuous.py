@@ -1,0 +1,301 @@
+"""The recorder copies a real etcd's revisions to a store, and a replay in a scratch etcd reproduces them."""
+
+import asyncio
+import os
+import random
+import signal
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.continuous import recorder, replay
+from etcd_operator.agent.continuous.listing import read_recording
+from etcd_operator.agent.continuous.prune import prune
+from etcd_operator.core.continuous.protocol import PruneTask
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.kube.timestamps import timestamp
+from integration.continuous import SCHEDULE, Lab, continuous_lab
+from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS
+from integration.support import until
+from support.encryption import IDENTITY, RECIPIENT
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
+    monkeypatch.setattr(recorder, "CONFIRM_SECONDS", 0.05)
+    monkeypatch.setattr(recorder, "RETRY_SECONDS", 0.1)
+    monkeypatch.setattr(recorder, "STORE_RETRY_SECONDS", 0.1)
+    async with continuous_lab(tmp_path, monkeypatch, getattr(request, "param", NEWEST_ETCD_VERSION)) as created:
+        yield created
+
+
+async def refusal(lab: Lab, target: Target, code: ErrorCode) -> str:
+    with pytest.raises(AgentError) as raised:
+        await lab.recover(target)
+    assert (raised.value.code, raised.value.retryable) == (code, False)
+    return str(raised.value)
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+async def test_replay_reproduces_keys_revisions_and_leases(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(replay, "CLEANUP_REVISIONS", 50)
+    source = random.Random(1)
+    async with lab.recording():
+        await lab.write_randomly(source, 50)
+        _, base = await asyncio.gather(lab.write_randomly(source, 100), lab.back_up())
+        await lab.write_randomly(source, 200)
+        last = await lab.wait_until_stored()
+    for revision in (base.latest_revision, source.randrange(base.latest_revision, last), last):
+        assert await lab.recover(Target(revision=revision)) == await lab.contents(revision)
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+async def test_replay_equals_the_next_base_across_a_compaction(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(replay, "CLEANUP_REVISIONS", 30)
+    source = random.Random(2)
+    async with lab.recording():
+        first = await lab.back_up()
+        await lab.write_randomly(source, 100)
+        await lab.put(b"deleted")
+        await lab.delete(b"deleted")
+        await lab.compact(await lab.wait_until_stored())
+        await lab.write_randomly(source, 100)
+        second = await lab.back_up()
+        await lab.wait_until_stored()
+    assert second.hash is not None
+    await lab.test_segments(first, second)
+    await lab.store.put(f"{second.name}.json", replace(second, hash=replace(second.hash, value=1)).to_json().encode())
+    with pytest.raises(AgentError, match="keys hash to"):
+        await lab.test_segments(first, second)
+    await refusal(lab, Target(revision=first.revision + 1), ErrorCode.TARGET_NOT_RECOVERABLE)
+    assert await lab.recover(Target(revision=second.revision)) == await lab.contents(second.revision)
+
+
+async def test_time_selects_the_last_revision_before_it(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        await asyncio.sleep(1.1)
+        before = await lab.put(b"before")
+        await asyncio.sleep(0.3)
+        time = datetime.now(UTC)
+        await lab.put(b"after")
+        await asyncio.sleep(1.1)
+        await lab.put(b"last")
+        await lab.wait_until_stored()
+    assert await lab.recover(Target(time=time)) == await lab.contents(before)
+    for outside in (time - timedelta(hours=1), time + timedelta(hours=1)):
+        assert "The nearest recoverable point is 20" in await refusal(
+            lab, Target(time=outside), ErrorCode.TARGET_NOT_RECOVERABLE
+        )
+
+
+async def test_revision_with_more_events_than_etcd_allows_is_not_split(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        for batch in range(30):  # The deletion exceeds max-txn-ops, and arrives in several fragments.
+            await lab.put(*(b"many/%d/%d/" % (batch, index) + bytes(1000) for index in range(100)))
+        await lab.delete(b"many/")
+        last = await lab.put(b"after")
+        await lab.wait_until_stored()
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def test_short_leases_do_not_expire_during_a_slow_replay(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.put(b"in-base", lease=await lab.grant(2))
+        await lab.back_up()
+        last = await lab.put(b"in-segment", lease=await lab.grant(2))
+        await lab.wait_until_stored()
+    assert await lab.recover(Target(revision=last), delay_seconds=5) == await lab.contents(last)
+
+
+async def test_replay_notices_an_expired_lease(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.put(b"in-base", lease=await lab.grant(2))
+        await lab.back_up()
+        last = await lab.put(b"later")
+        await lab.wait_until_stored()
+    with pytest.raises(AgentError, match="is at revision") as raised:
+        await lab.recover(Target(revision=last), delay_seconds=5, keep_leases=False)
+    assert raised.value.code is ErrorCode.REPLAY_INTERRUPTED
+
+
+async def test_overlapping_recorders_and_a_restart_leave_no_gap(lab: Lab) -> None:
+    source = random.Random(3)
+    async with lab.recording():
+        await lab.back_up()
+        await lab.write_randomly(source, 30)
+        async with lab.recording():
+            await lab.write_randomly(source, 60)
+    await lab.write_randomly(source, 30)
+    async with lab.recording():
+        last = await lab.wait_until_stored()
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def test_time_while_no_recorder_ran_is_refused(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        await asyncio.sleep(2.1)
+    missed = await lab.put(b"missed")
+    await asyncio.sleep(1.1)
+    time = datetime.now(UTC)
+    async with lab.recording():
+        await asyncio.sleep(2.1)
+    assert "nearest recoverable points are" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RECOVERABLE)
+    assert await lab.recover(Target(revision=missed)) == await lab.contents(missed)
+
+
+async def test_compaction_leaves_a_gap_until_the_next_base(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        before = await lab.put(b"before")
+        await lab.wait_until_stored()
+    for key in (b"lost", b"also lost"):
+        await lab.compact(await lab.put(key))
+    async with lab.recording():
+        await lab.put(b"after")
+        await lab.wait_until_stored()
+        assert f"point is revision {before}" in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
+        await lab.back_up()
+        last = await lab.put(b"last")
+        await lab.wait_until_stored()
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+@pytest.mark.parametrize("fault", ["deleted", "damaged"])
+async def test_unusable_segment_is_never_skipped(lab: Lab, fault: str) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        revisions = [(await lab.put(b"key"), await lab.wait_until_stored())[0] for _ in range(3)]
+    path = next(lab.segment_folder.glob(f"*.{revisions[1]:019d}-{revisions[1]:019d}.*"))
+    path.unlink() if fault == "deleted" else path.write_bytes(path.read_bytes()[:-1])
+    code = ErrorCode.TARGET_NOT_RECOVERABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
+    for target in (Target(), Target(revision=revisions[2])):
+        assert f"point is revision {revisions[0]}." in await refusal(lab, target, code)
+    assert await lab.recover(Target(revision=revisions[0])) == await lab.contents(revisions[0])
+
+
+async def test_encrypted_segments_need_the_key(lab: Lab) -> None:
+    await lab.etcd.enable_auth()
+    async with lab.recording(recipients=(RECIPIENT,)):
+        await lab.back_up()
+        last = await lab.put(b"secret")
+        await lab.wait_until_stored()
+    assert all(path.read_bytes().startswith(b"age-") for path in lab.segment_folder.iterdir())
+    await refusal(lab, Target(), ErrorCode.DECRYPTION_KEY_MISSING)
+    lab.mount_identity(IDENTITY)
+    assert await lab.recover(Target()) == await lab.contents(last)
+    assert len(list(lab.segment_folder.parent.glob("result*.age"))) == 1
+
+
+async def test_store_outage_bounds_memory_and_loses_nothing(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recorder, "MAX_PENDING_BYTES", 100_000)
+    async with lab.recording() as running:
+        await lab.back_up()
+        hidden = lab.segment_folder.rename(lab.segment_folder.with_name("hidden"))
+        lab.segment_folder.touch()
+        for _ in range(30):
+            last = await lab.put(b"key", value=os.urandom(50_000))
+            await asyncio.sleep(0.05)
+        assert "Cannot write" in running.report().problem
+        assert running.report().lag_seconds > 1
+        assert running.pending_bytes < 500_000
+        lab.segment_folder.unlink()
+        hidden.rename(lab.segment_folder)
+        await lab.wait_until_stored()
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def test_recording_continues_after_etcd_restarts(lab: Lab) -> None:
+    async with lab.recording() as running:
+        await lab.back_up()
+        before = await lab.put(b"before")
+        await asyncio.sleep(0.05)
+        await lab.etcd.members["m0"].stop(signal.SIGKILL)
+        assert await lab.wait_until_stored(before) == before
+
+        async def has_problem() -> bool:
+            return "Cannot watch etcd" in running.report().problem
+
+        await until(has_problem)
+        await lab.etcd.members["m0"].start()
+        await lab.etcd.wait_until_healthy()
+        last = await lab.put(b"after")
+        await lab.wait_until_stored()
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def test_pruning_keeps_what_the_remaining_base_needs(lab: Lab) -> None:
+    async with lab.recording():
+        for _ in range(2):
+            base = await lab.back_up()
+            for _ in range(3):
+                last = await lab.put(b"key")
+                await lab.wait_until_stored()
+    (span,) = [span for span in (await read_recording(lab.store, SCHEDULE)).spans if span.is_timed]
+    await prune(PruneTask(schedule=SCHEDULE, timeline=span.timeline, revision=base.revision), lab.store)
+    (remaining,) = (await read_recording(lab.store, SCHEDULE)).spans
+    assert (remaining.first_revision, remaining.last_revision) == (base.revision, last)
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def test_schedule_of_another_namespace_with_the_same_name_is_no_source(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        last = await lab.wait_until_stored(await lab.put(b"key"))
+    assert await lab.recover(Target(revision=last), cluster="ns/a") == await lab.contents(last)
+    with pytest.raises(AgentError, match="no usable backup"):
+        await lab.recover(Target(revision=last), cluster="other/a")
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+async def test_latest_point_is_refused_if_a_backup_is_more_recent(lab: Lab, is_readable: bool) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        await lab.wait_until_stored(await lab.put(b"recorded"))
+    await lab.put(b"not recorded")
+    await asyncio.sleep(1.1)
+    newer = await lab.back_up("successor" if is_readable else SCHEDULE)
+    if not is_readable:
+        await lab.store.put(f"{newer.name}.json", b"{")
+    assert newer.name in await refusal(lab, Target(), ErrorCode.BACKUP_AMBIGUOUS)
+
+
+async def test_clock_that_is_set_back_is_reported_and_stops_no_upload(lab: Lab) -> None:
+    offset_seconds = 0
+    async with lab.recording(clock=lambda: datetime.now(UTC).timestamp() + offset_seconds) as running:
+        offset_seconds = -3600
+        await lab.wait_until_stored(await lab.put(b"key"))
+        assert "clock" in running.report().problem
+        assert running.report().lag_seconds > 3000
+
+
+async def test_base_with_writes_after_the_target_is_refused(lab: Lab) -> None:
+    async with lab.recording():
+        await asyncio.sleep(1.1)
+        time = datetime.now(UTC)
+        await asyncio.sleep(0.1)
+        await lab.put(b"mistake")
+        base = await lab.back_up()
+        await asyncio.sleep(2.1)
+    skewed = replace(base, completed_at=timestamp(time - timedelta(minutes=1)))
+    await lab.store.put(f"{base.name}.json", skewed.to_json().encode())
+    assert "clocks" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RECOVERABLE)
+
+
+async def test_compaction_at_the_first_revision_passes_the_test(lab: Lab) -> None:
+    async with lab.recording():
+        first = await lab.back_up()
+        await lab.put(b"key")
+        await lab.compact(1)
+        second = await lab.back_up()
+        await lab.wait_until_stored()
+    await lab.test_segments(first, second)

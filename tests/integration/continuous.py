@@ -1,0 +1,250 @@
+"""Runs the recorder and the containers of a replay pod against real etcd processes, with a folder as the store."""
+
+import asyncio
+import contextlib
+import json
+import random
+import tempfile
+import time
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import grpc.aio
+import pytest
+from aetcd import rpc
+
+from etcd_operator.agent.backup.save import Task, read_tls_identity, save
+from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.continuous import prepare, replay
+from etcd_operator.agent.continuous.leases import keep_leases_alive
+from etcd_operator.agent.continuous.listing import read_recording
+from etcd_operator.agent.continuous.recorder import Recorder
+from etcd_operator.agent.restore.fetch import fetch
+from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.scheduled_names import scheduled_name
+from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, scratch_containers
+from etcd_operator.core.continuous.protocol import RecorderTask, ReplayTask
+from etcd_operator.core.continuous.replay_pod import SCRATCH_FLAGS
+from etcd_operator.core.continuous.segments import segment_folder
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, SCRATCH_ADDRESS, SCRATCH_SNAPSHOT, SCRATCH_TLS
+from integration.etcd_processes import LocalEtcd, etcd_program, free_ports, local_etcd
+from integration.support import until
+
+SCHEDULE = "auto"
+
+#: A revision, and each key with its value, creation revision, modification revision, version and lease.
+Contents = tuple[int, list[tuple[bytes, bytes, int, int, int, int]]]
+
+
+@dataclass
+class Lab:
+    """One etcd member and its store."""
+
+    etcd: LocalEtcd
+    folder: Path
+    monkeypatch: pytest.MonkeyPatch
+    backup_count: int = 0
+
+    @property
+    def store(self) -> Folder:
+        return Folder(self.folder / "store")
+
+    @property
+    def segment_folder(self) -> Path:
+        return self.folder / "store" / segment_folder(SCHEDULE)
+
+    @property
+    def _endpoint(self) -> Endpoint:
+        return replace(self.etcd.endpoint("m0"), server_name=None)
+
+    # --- The source's clients
+
+    async def _call(self, stub: Any, method: str, request: Any, endpoint: Endpoint | None = None) -> Any:
+        async with open_channel(endpoint or self._endpoint, grpc.aio, max_bytes=2**28) as channel:
+            return await getattr(stub(channel), method)(request, timeout=30, wait_for_ready=True)
+
+    async def put(self, *keys: bytes, value: bytes = b"value", lease: int = 0) -> int:
+        puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value, lease=lease)) for key in keys]
+        return int((await self._call(rpc.KVStub, "Txn", rpc.TxnRequest(success=puts))).header.revision)
+
+    async def delete(self, prefix: bytes) -> None:
+        await self._call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=prefix, range_end=prefix + b"\xff"))
+
+    async def grant(self, seconds: int) -> int:
+        return int((await self._call(rpc.LeaseStub, "LeaseGrant", rpc.LeaseGrantRequest(TTL=seconds))).ID)
+
+    async def compact(self, revision: int) -> None:
+        await self._call(rpc.KVStub, "Compact", rpc.CompactionRequest(revision=revision, physical=True))
+
+    async def write_randomly(self, source: random.Random, count: int) -> None:
+        """Mix puts, transactions, range deletions, and leases that are granted and revoked."""
+        lease = await self.grant(600)
+        for _ in range(count):
+            keys = [b"%d/%d" % divmod(number, 5) for number in source.sample(range(40), source.randint(1, 4))]
+            action = source.random()
+            if action < 0.15:
+                await self.delete(keys[0][: source.randint(2, 3)])
+            elif action < 0.2:
+                await self._call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
+                lease = await self.grant(600)
+            else:
+                await self.put(*keys, value=source.randbytes(20), lease=lease if action < 0.5 else 0)
+
+    async def contents(self, revision: int = 0, endpoint: Endpoint | None = None) -> Contents:
+        request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
+        response = await self._call(rpc.KVStub, "Range", request, endpoint)
+        pairs = [(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease) for kv in response.kvs]
+        return revision or response.header.revision, pairs
+
+    # --- The schedule's pods
+
+    def _certificate(self) -> str:
+        folder, identity = self.folder / "client", self.etcd.identity
+        assert identity is not None
+        folder.mkdir(exist_ok=True)
+        for name, content in (("ca.crt", identity.ca), ("tls.crt", identity.cert), ("tls.key", identity.key)):
+            (folder / name).write_bytes(content or b"")
+        return str(folder)
+
+    @contextlib.asynccontextmanager
+    async def recording(
+        self, recipients: tuple[str, ...] = (), clock: Callable[[], float] = time.time
+    ) -> AsyncIterator[Recorder]:
+        """Run a recorder, and wait until it has caught up."""
+        task = RecorderTask(
+            namespace="ns",
+            schedule=SCHEDULE,
+            address=self._endpoint.address,
+            certificate=self._certificate(),
+            recipients=recipients,
+            interval_seconds=0.2,
+        )
+        recorder = Recorder(task, self.store, clock)
+
+        async def is_current() -> bool:
+            return recorder.report().idle is not None
+
+        async with _running(recorder.run()):
+            await until(is_current)
+            yield recorder
+
+    async def wait_until_stored(self, revision: int = 0) -> int:
+        """Wait until the store has the revision, or else the present one, and return it."""
+        revision = revision or (await self.etcd.client.status(self._endpoint)).revision
+
+        async def is_stored() -> bool:
+            return any(span.last_revision >= revision for span in (await read_recording(self.store, SCHEDULE)).spans)
+
+        await until(is_stored)
+        return revision
+
+    async def back_up(self, schedule: str = SCHEDULE) -> BackupManifest:
+        self.backup_count += 1
+        name = scheduled_name(schedule, datetime.now(UTC) + timedelta(minutes=self.backup_count))
+        task = Task(
+            name=name,
+            backup_uid=f"uid-{self.backup_count}",
+            namespace="ns",
+            cluster="a",
+            cluster_id=hex_id((await self.etcd.client.status(self._endpoint)).cluster_id),
+            endpoints={"m0": self._endpoint.address},
+            certificate=self._certificate(),
+            verify="Restore",
+        )
+        await save(task, self.store, self.etcd.client, Progress())
+        return await restorable_manifest(self.store, name)
+
+    # --- Replays
+
+    def mount_identity(self, identity: str) -> None:
+        (self.folder / "identity").mkdir()
+        (self.folder / "identity" / "key").write_text(identity)
+        self.monkeypatch.setenv(IDENTITY_VARIABLE, json.dumps({"folder": str(self.folder / "identity"), "secret": "s"}))
+
+    async def recover(
+        self, target: Target, *, delay_seconds: float = 0, keep_leases: bool = True, cluster: str = ""
+    ) -> Contents:
+        """Replay to the target, and return what an etcd serves from the stored result."""
+        name = f"result{len(list(self.folder.iterdir()))}"
+        task = ReplayTask(
+            schedule=SCHEDULE if cluster else "",
+            cluster=cluster,
+            target=target,
+            result=name,
+            result_id=name,
+            etcd_version=self.etcd.version,
+        )
+        result = await self._replay(task, delay_seconds, keep_leases=keep_leases)
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        await fetch(self.store, name, folder / SCRATCH_SNAPSHOT)
+        write_identity(folder / SCRATCH_TLS)
+        async with self._scratch_etcd(folder, keep_leases=True) as endpoint:
+            contents = await self.contents(endpoint=endpoint)
+        assert result["revision"] == contents[0]
+        return contents
+
+    async def test_segments(self, first: BackupManifest, second: BackupManifest) -> None:
+        await self._replay(ReplayTask(base=first.name, expected=second.name, etcd_version=self.etcd.version))
+
+    async def _replay(self, task: ReplayTask, delay_seconds: float = 0, *, keep_leases: bool = True) -> dict[str, Any]:
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        async with prepare.invalidating_on_failure(task, self.store):
+            await prepare.prepare(task, self.store, folder)
+            async with self._scratch_etcd(folder, keep_leases=keep_leases) as endpoint:
+                await asyncio.sleep(delay_seconds)
+                return await replay.replay(task, folder, self.store, endpoint)
+
+    @contextlib.asynccontextmanager
+    async def _scratch_etcd(self, folder: Path, *, keep_leases: bool) -> AsyncIterator[Endpoint]:
+        """Run the pod's own commands, with free ports."""
+        client_port, peer_port = free_ports(2)
+        replacements = {
+            SCRATCH_FOLDER: str(folder),
+            SCRATCH_ADDRESS: f"127.0.0.1:{client_port}",
+            ":2380": f":{peer_port}",
+        }
+
+        async def start(container: dict[str, Any]) -> asyncio.subprocess.Process:
+            program, *arguments = container["command"]
+            for old, new in replacements.items():
+                arguments = [argument.replace(old, new) for argument in arguments]
+            return await asyncio.create_subprocess_exec(etcd_program(self.etcd.version, program), *arguments)
+
+        restore, etcd = scratch_containers(EtcdClusterSpec(), self.etcd.version, *SCRATCH_FLAGS)
+        assert await (await start(restore)).wait() == 0
+        endpoint = Endpoint(address=replacements[SCRATCH_ADDRESS], tls=read_tls_identity(folder / SCRATCH_TLS))
+        async with _running(keep_leases_alive(endpoint) if keep_leases else asyncio.sleep(0)):
+            process = await start(etcd)
+            try:
+                yield endpoint
+            finally:
+                process.kill()
+                await process.wait()
+
+
+@contextlib.asynccontextmanager
+async def _running(work: Any) -> AsyncIterator[None]:
+    task = asyncio.create_task(work)
+    try:
+        yield
+    finally:
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+
+
+@contextlib.asynccontextmanager
+async def continuous_lab(folder: Path, monkeypatch: pytest.MonkeyPatch, version: str) -> AsyncIterator[Lab]:
+    async with local_etcd(folder, version) as etcd:
+        await etcd.bootstrap(1)
+        yield Lab(etcd, folder, monkeypatch)

@@ -1,0 +1,317 @@
+"""Continuous backup and point-in-time recovery, together with the other operations."""
+
+from datetime import datetime, timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.core.continuous.segments import Segment
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.views import KubeObject
+from model.simulator.product.backup_store import IDENTITY_SUFFIX
+from model.simulator.product.simulation import Simulation
+from model.simulator.product.user import STORE
+
+SCHEDULE, RESTORE = ("EtcdBackupSchedule", "a-auto"), ("EtcdRestore", "a-back")
+FROM_SCHEDULE, FROM_STORE = {"scheduleRef": {"name": "a-auto"}}, {"location": {"store": STORE}}
+
+
+@pytest.fixture(autouse=True)
+def cluster(world: Simulation) -> None:
+    world.user.create_cluster("a")
+    world.applications.add("a")
+    world.settle()
+    world.user.fill("a", 100)
+
+
+def record(world: Simulation, keep_last: int = 2, **fields: Any) -> None:
+    world.user.schedule("a", keep_last, continuous={"enabled": True}, **fields)
+    wait_until_recording(world)
+
+
+def wait_until_recording(world: Simulation) -> None:
+    world.run(15, seconds=3)
+    assert world.is_ready(*SCHEDULE), world.describe()
+    assert "end" not in windows(world)[-1]
+
+
+def windows(world: Simulation) -> list[Manifest]:
+    return list(world.status(*SCHEDULE).get("recoveryWindows", ()))
+
+
+def reason(world: Simulation, kind: str, name: str) -> str:
+    return KubeObject(world.store.get(kind, name) or {}).condition("Ready").reason
+
+
+def keys(world: Simulation) -> frozenset[str]:
+    leader = world.leader("a")
+    assert leader is not None
+    return frozenset(leader.data.keys)
+
+
+def pass_a_moment(world: Simulation) -> tuple[Manifest, frozenset[str]]:
+    """Return a target, and the keys at its time. More keys are written afterward."""
+    world.run(3)
+    target, expected = {"time": timestamp(world.now)}, keys(world)
+    world.run(15)
+    world.applications.clear()
+    assert keys(world) > expected
+    return target, expected
+
+
+def restore(world: Simulation, target: Manifest, source: Manifest = FROM_SCHEDULE, name: str = "a-back") -> str:
+    world.user.restore(name, source, recoveryTarget=target)
+    world.settle()
+    return world.phase("EtcdRestore", name)
+
+
+def lose_cluster(world: Simulation) -> None:
+    world.user.delete("EtcdCluster", "a")
+    world.settle()
+    world.user.delete_claims("a")
+    world.settle()
+
+
+def test_steady_recording_causes_no_writes(world: Simulation) -> None:
+    record(world)
+    assert len(world.store.all("EtcdBackup")) == 1
+    assert [world.step(20) for _ in range(20)] == [[]] * 20
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+@pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
+def test_cluster_returns_to_a_time(world: Simulation, source: Manifest, encrypted: bool) -> None:
+    record(world, encrypted=encrypted)
+    target, expected = pass_a_moment(world)
+    assert restore(world, target, source) == "Completed"
+    assert keys(world) == expected
+    assert f"as of {target['time']}" in world.status(*RESTORE)["message"]
+    assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+
+
+def test_restore_starts_a_new_window_and_the_old_one_stays_recoverable(world: Simulation) -> None:
+    record(world)
+    early, _ = pass_a_moment(world)
+    world.applications.add("a")
+    late, expected = pass_a_moment(world)
+    restore(world, early)
+    wait_until_recording(world)
+    assert [window["clusterID"] == world.status("EtcdCluster", "a")["clusterID"] for window in windows(world)] == [
+        False,
+        True,
+    ]
+    assert restore(world, late, name="a-again") == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.parametrize("how", ["newCluster", "bootstrap", "bootstrap by schedule"])
+def test_disaster_loses_only_the_unrecorded_writes(world: Simulation, how: str) -> None:
+    record(world)
+    pass_a_moment(world)
+    world.run(12)
+    expected, spec = keys(world), world.user.specs["EtcdCluster", "a"]
+    if how != "bootstrap by schedule":
+        world.user.delete(*SCHEDULE)
+    lose_cluster(world)
+    if how == "newCluster":
+        world.user.restore(
+            "a-back", FROM_STORE, recoveryTarget={"latest": True}, newCluster={"name": "a", "spec": spec}
+        )
+    else:
+        bootstrap = {"from": FROM_STORE if how == "bootstrap" else FROM_SCHEDULE, "recoveryTarget": {"latest": True}}
+        world.user.create("EtcdCluster", "a", {**spec, "bootstrap": bootstrap})
+    world.settle()
+    assert world.is_ready("EtcdCluster", "a")
+    assert keys(world) == expected
+    assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+
+
+def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
+    record(world)
+    target, expected = pass_a_moment(world)
+    spec = world.user.specs["EtcdCluster", "a"]
+    lose_cluster(world)
+    bootstrap = {"from": FROM_SCHEDULE, "recoveryTarget": {"time": "2025-01-01T00:00:00Z"}}
+    world.user.create("EtcdCluster", "a", {**spec, "bootstrap": bootstrap})
+    world.settle()
+    assert "The nearest recoverable point is" in world.status("EtcdCluster", "a")["message"]
+    assert world.leader("a") is None
+    world.user.edit("EtcdCluster", "a", bootstrap={"recoveryTarget": target})
+    world.settle()
+    assert keys(world) == expected
+
+
+def test_latest_point_of_a_recreated_empty_cluster_is_refused(world: Simulation) -> None:
+    record(world)
+    target, expected = pass_a_moment(world)
+    lose_cluster(world)
+    world.user.apply_again("EtcdCluster", "a")
+    world.settle()
+    world.run(20, seconds=3)
+    assert restore(world, {"latest": True}) == "Failed"
+    assert restore(world, target, name="a-again") == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.parametrize("offset", [-3600, 3600])
+def test_target_outside_the_windows_fails_and_never_runs_later(world: Simulation, offset: int) -> None:
+    record(world)
+    cluster_id = world.status("EtcdCluster", "a")["clusterID"]
+    assert restore(world, {"time": timestamp(world.now + timedelta(seconds=offset))}) == "Failed"
+    assert reason(world, *RESTORE) == "TargetNotRecoverable"
+    world.wait_for_scheduled_backups(3)
+    world.user.delete(*RESTORE)
+    world.run(2)
+    world.user.apply_again(*RESTORE)
+    world.settle()
+    assert (world.phase(*RESTORE), world.status("EtcdCluster", "a")["clusterID"]) == ("Skipped", cluster_id)
+
+
+def test_missed_compaction_is_a_gap_that_an_extra_base_ends(world: Simulation) -> None:
+    record(world)
+    in_gap = world.now + timedelta(seconds=60)
+    world.faults.compact_behind_recorder("a")
+    assert reason(world, *SCHEDULE) == "NotRecording"
+    assert "end" in windows(world)[-1]
+    wait_until_recording(world)
+    first, second = windows(world)
+    assert datetime.fromisoformat(first["end"]) < in_gap < datetime.fromisoformat(second["start"])
+    assert restore(world, {"time": timestamp(in_gap)}) == "Failed"
+    assert f"{first['end']} and {second['start']}" in world.status(*RESTORE)["message"]
+
+
+def test_store_outage_is_reported_and_leaves_no_gap(world: Simulation) -> None:
+    record(world)
+    world.bucket.set_state("unreachable")
+    world.run(10, seconds=10)
+    target, expected = pass_a_moment(world)
+    world.run(10, seconds=50)
+    assert (world.phase(*SCHEDULE), reason(world, *SCHEDULE)) == ("Degraded", "NotRecording")
+    assert windows(world)[-1]["end"] < target["time"]
+    world.bucket.set_state("up")
+    wait_until_recording(world)
+    assert len(windows(world)) == 1
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+def test_window_is_closed_if_neither_the_operator_nor_the_recorder_knows_its_end(world: Simulation) -> None:
+    record(world)
+    world.faults.stop_operator()
+    world.recorders.hang = True
+    stopped_at = timestamp(world.now)
+    world.run(10, seconds=30)
+    world.faults.repair_operator()
+    world.operator.restart()
+    world.run(3, seconds=30)
+    assert not world.is_ready(*SCHEDULE)
+    assert windows(world)[-1]["end"] <= stopped_at
+
+
+def test_hibernation_stops_the_recorder_and_is_no_problem(world: Simulation) -> None:
+    record(world)
+    world.user.edit("EtcdCluster", "a", hibernation="Enabled")
+    world.settle()
+    world.run(3, seconds=300)
+    assert (world.is_ready(*SCHEDULE), world.recorders.pods(), len(windows(world))) == (True, [], 1)
+    world.user.edit("EtcdCluster", "a", hibernation="Disabled")
+    world.settle()
+    wait_until_recording(world)
+    assert windows(world)[-1]["afterHibernation"]
+
+
+@pytest.mark.parametrize(("retention", "minutes"), [({"keepLast": 3}, 60), ({"maxAge": "70m"}, 70)], ids=str)
+def test_retention_keeps_its_period_recoverable_and_deletes_older_segments(
+    world: Simulation, retention: Manifest, minutes: int
+) -> None:
+    record(world, retention=retention)
+    first_segments = set(world.bucket.segment_names())
+    world.wait_for_scheduled_backups(6)
+    world.settle()
+    assert first_segments.isdisjoint(world.bucket.segment_names())
+    (window,) = windows(world)
+    assert world.now - datetime.fromisoformat(window["start"]) >= timedelta(minutes=minutes)
+    assert restore(world, {"time": window["start"]}) == "Completed"
+
+
+def test_wipe_keeps_the_segments_from_before_it(world: Simulation) -> None:
+    record(world, keep_last=1)
+    target, expected = pass_a_moment(world)
+    world.user.delete_all_keys("a")
+    world.wait_for_scheduled_backups(3)
+    assert reason(world, *SCHEDULE) == "RetentionPaused"
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+def test_nothing_expires_while_a_replay_waits_for_its_key(world: Simulation) -> None:
+    record(world, keep_last=1, encrypted=True)
+    target, expected = pass_a_moment(world)
+    spec = {"clusterRef": {"name": "a"}, "from": FROM_SCHEDULE, "recoveryTarget": target, "timeout": "24h"}
+    world.user.create(*RESTORE, spec)
+    world.wait_for_scheduled_backups(2)
+    assert "spec.decryption" in world.status(*RESTORE)["message"]
+    world.user.edit(*RESTORE, decryption={"identityRef": {"name": f"a{IDENTITY_SUFFIX}"}})
+    world.settle()
+    assert keys(world) == expected
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_scheduled_test_replays_the_segments_and_never_fails_the_base(world: Simulation, is_damaged: bool) -> None:
+    record(world, keep_last=1, verify="Restore")
+    pass_a_moment(world)
+    world.run(12)
+    if is_damaged:
+        segments = {name: Segment.parse(name.partition("/")[2]) for name in world.bucket.segment_names()}
+        with_writes = [
+            name for name, item in segments.items() if item and item.span.first_revision <= item.span.last_revision
+        ]
+        world.bucket.damage(with_writes[-1])
+    world.wait_for_scheduled_backups(1)
+    world.settle()
+    status = world.status(*SCHEDULE)
+    assert status["lastReplayTest"]["backup"] == status["lastBackup"]["name"]
+    assert reason(world, *SCHEDULE) == ("ReplayTestFailed" if is_damaged else "Scheduled")
+    assert [raw["status"]["phase"] for raw in world.store.all("EtcdBackup")] == ["Completed"]
+    assert any(name.endswith(".invalid") for name in world.bucket.segment_names()) == is_damaged
+
+
+def test_volume_that_only_one_node_can_mount_is_refused(world: Simulation) -> None:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"metadata": {"name": "a-backups", "namespace": "ns"}, "spec": spec, "status": {"phase": "Pending"}}
+    world.store.create({"kind": "PersistentVolumeClaim", **claim})
+    world.user.schedule("a", 2, continuous={"enabled": True}, store={"volume": {"claimName": "a-backups"}})
+    world.run(5)
+    assert "ReadWriteMany" in world.status(*SCHEDULE)["message"]
+    assert not world.recorders.pods()
+
+
+def test_old_recorder_and_old_bases_do_not_vouch_for_a_new_store(world: Simulation) -> None:
+    record(world)
+    world.user.edit(*SCHEDULE, store={"s3": None, "volume": {"claimName": "absent"}})
+    world.run(5)
+    assert world.recorders.pods()
+    assert windows(world) == []
+
+
+def test_network_policy_of_a_user_is_left_alone(world: Simulation) -> None:
+    metadata = {"name": "a-auto-recorder", "namespace": "ns"}
+    world.store.create({"kind": "NetworkPolicy", "metadata": metadata, "spec": {"podSelector": {}}})
+    record(world)
+    world.user.edit(*SCHEDULE, suspend=True)
+    world.settle()
+    assert (world.store.get("NetworkPolicy", "a-auto-recorder") or {}).get("spec") == {"podSelector": {}}
+
+
+@pytest.mark.parametrize("schedule", ["a-auto", "another"])
+def test_stuck_bootstrap_pauses_only_the_retention_of_its_source_and_is_named(world: Simulation, schedule: str) -> None:
+    record(world, keep_last=1)
+    bootstrap = {"from": {"scheduleRef": {"name": schedule}}, "recoveryTarget": {"time": "2025-01-01T00:00:00Z"}}
+    world.user.create("EtcdCluster", "a-copy", {"bootstrap": bootstrap})
+    world.wait_for_scheduled_backups(2)
+    world.run(10, seconds=3)
+    is_paused = schedule == "a-auto"
+    assert len(world.store.all("EtcdBackup")) == (3 if is_paused else 1)
+    assert ("EtcdCluster a-copy" in world.status(*SCHEDULE)["message"]) == is_paused

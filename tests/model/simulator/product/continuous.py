@@ -1,0 +1,233 @@
+"""The pods of continuous backup. They run the agent's real code for segments, windows and the choice of a base.
+
+A revision is one entry of the simulated log, and the events of a change are that entry's text.
+"""
+
+import asyncio
+import json
+import os
+import tempfile
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, redirect_stdout, suppress
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.backup import save
+from etcd_operator.agent.backup.source import SnapshotSource
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.continuous import prepare
+from etcd_operator.agent.continuous.codec import Record
+from etcd_operator.agent.continuous.recorder import LIST_SECONDS, Recorder
+from etcd_operator.agent.continuous.replay import read_planned_records, result_task
+from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.reading import stored_manifest
+from etcd_operator.clients.etcd.history import Change
+from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask, ReplayTask
+from etcd_operator.core.continuous.segments import timeline_of
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, SCRATCH_SNAPSHOT, TASK_VARIABLE
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import CLIENT_OF, PURPOSE_LABEL, Manifest
+from model.simulator.applied import live_puts
+from model.simulator.etcd import Data
+from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
+from model.simulator.product.backup_store import ObjectStore, no_blocks
+from support.manifests import is_terminating, secret_data
+
+
+def run_async(work: Coroutine[Any, Any, Any]) -> Any:
+    """A pod can run between two writes of a reconcile, while this thread's event loop is running."""
+    with ThreadPoolExecutor(1) as thread, redirect_stdout(None):
+        return thread.submit(asyncio.run, work).result()
+
+
+class SteppedRecorder(Recorder):
+    """A recorder that the simulation advances in steps, instead of its own tasks."""
+
+    was_connected = False
+    listed_at = 0.0
+
+    async def step(self, data: Data | None, compacted: int) -> None:
+        """Receive the committed entries of the member that the Service leads to, if any, and store the segments."""
+        if self._recording is None or self._clock() - self.listed_at >= LIST_SECONDS:
+            self.listed_at = self._clock()
+            await self._list_store()
+        if self._recording is None:
+            return
+        if data is not None:
+            with suppress(EtcdError):
+                self._receive(data, compacted)
+        elif self._cutter and self._cutter.has_unsaved_revisions:
+            self._cutter.flush(self._now_ms())
+        self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
+        self.was_connected = data is not None
+        try:
+            await self._upload_pending()
+        except StoreError as error:
+            await self._pause_after(error)
+
+    def _receive(self, data: Data, compacted: int) -> None:
+        timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
+        cutter = self._cutter_for(timeline, data.revision)
+        if self.was_connected and cutter.last_revision < data.revision:
+            cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
+        elif cutter.last_revision < compacted:
+            self._skip_to(data.revision)
+            cutter = self._cutter_for(timeline, data.revision)
+        for revision in range(cutter.last_revision + 1, data.revision + 1):
+            _, entry = data.log[revision - data.revision_offset - 1]
+            change = Change(revision=revision, events=entry.encode(), lease_ids=())
+            cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}))
+        cutter.confirm(self._now_ms())
+
+    async def _pause_after(self, error: StoreError) -> None:
+        self._store_problem = str(error)
+
+
+class Recorders:
+    """The Deployment controller and the kubelet for recorders."""
+
+    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
+        self._kubernetes = kubernetes
+        self._store = kubernetes.store
+        self._bucket = bucket
+        self._running: dict[str, SteppedRecorder] = {}
+        self._pods_created = 0
+        #: Whether the recorders are frozen.
+        self.hang = False
+        #: By etcd cluster ID, the revision before which a watch cannot start.
+        self.compacted: dict[int, int] = {}
+
+    def report(self, address: str) -> RecorderReport | None:
+        recorder = self._running.get(address)
+        return recorder.report() if recorder and not self.hang else None
+
+    def pods(self) -> list[Manifest]:
+        return self._store.all("Pod", {PURPOSE_LABEL: Purpose.RECORDER})
+
+    def run(self) -> None:
+        for pod in filter(is_terminating, self.pods()):
+            self._running.pop(pod["status"]["podIP"], None)
+            self._store.remove(pod)
+        for deployment in self._store.all("Deployment", {PURPOSE_LABEL: Purpose.RECORDER}):
+            if not is_terminating(deployment):
+                self._sync(deployment)
+        for pod in self.pods():
+            recorder = self._running[pod["status"]["podIP"]]
+            if self.hang:
+                recorder.was_connected = False
+            else:
+                data = self._served_data(pod["metadata"]["labels"][CLIENT_OF])
+                run_async(recorder.step(data, self.compacted.get(data.cluster_id, 0) if data else 0))
+
+    def _served_data(self, cluster: str) -> Data | None:
+        etcd = self._kubernetes.etcd
+        leaders = (etcd.leader_of(item) for item in self._kubernetes.service_backends(cluster) if etcd.is_ready(item))
+        return next((leader.data for leader in leaders if leader), None)
+
+    def _sync(self, deployment: Manifest) -> None:
+        template, name = deployment["spec"]["template"], deployment["metadata"]["name"]
+        labels = {**template["metadata"]["labels"], RUN_BY: "recorders", "pod-template-hash": digest(template)}
+        if self._store.all("Pod", labels):
+            for pod in self._store.all("Pod", deployment["spec"]["selector"]["matchLabels"]):
+                if pod["metadata"]["labels"] != labels:
+                    self._store.delete("Pod", pod["metadata"]["name"])
+            return
+        self._pods_created += 1
+        address, (container,) = f"10.8.0.{self._pods_created}", template["spec"]["containers"]
+        metadata = {**template["metadata"], "name": f"{name}-pod{self._pods_created}", "labels": labels}
+        metadata |= {"namespace": deployment["metadata"]["namespace"], "ownerReferences": [owner_reference(deployment)]}
+        states = [{"name": container["name"], "state": {"running": {}}}]
+        status = {"phase": "Running", "podIP": address, "containerStatuses": states}
+        self._store.create({"kind": "Pod", "metadata": metadata, "spec": template["spec"], "status": status})
+        task = TypeAdapter(RecorderTask).validate_json(variable(container, TASK_VARIABLE))
+        self._running[address] = SteppedRecorder(task, self._bucket, lambda: self._store.now.timestamp())
+
+
+def variable(container: Manifest, name: str) -> str:
+    return next((item["value"] for item in container["env"] if item["name"] == name), "")
+
+
+class Replays:
+    """Runs all containers of a replay pod at once."""
+
+    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
+        self._store = kubernetes.store
+        self._bucket = bucket
+        #: Called with the task, the etcd cluster ID and the keys of each result.
+        self.on_result: Callable[[ReplayTask, str, frozenset[str]], None] = lambda task, cluster_id, keys: None
+
+    async def run(self, container: Manifest) -> dict[str, Any]:
+        """Return the result. Raises `AgentError`, or TimeoutError while the replay waits for a segment."""
+        task = TypeAdapter(ReplayTask).validate_json(variable(container, TASK_VARIABLE))
+        if task.result and (earlier := await stored_manifest(self._bucket, task.result)):
+            return earlier.to_result()
+        with tempfile.TemporaryDirectory() as name, self._container(container, Path(name)):
+            async with prepare.invalidating_on_failure(task, self._bucket):
+                await prepare.prepare(task, self._bucket, Path(name))
+                return await self._replay(task, Path(name))
+
+    @contextmanager
+    def _container(self, container: Manifest, folder: Path) -> Iterator[None]:
+        environment = {}
+        if settings := variable(container, IDENTITY_VARIABLE):
+            name = json.loads(settings)["secret"]
+            (folder / "identity").mkdir()
+            for key, content in secret_data(self._store.get("Secret", name) or {}).items():
+                (folder / "identity" / key).write_bytes(content)
+            environment[IDENTITY_VARIABLE] = json.dumps({"folder": str(folder / "identity"), "secret": name})
+
+        async def wait_for_next_segment() -> None:
+            raise TimeoutError
+
+        clock = SimpleNamespace(now=lambda zone: self._store.now)
+        replacements: dict[str, Any] = {
+            "datetime": clock,
+            "check_node_space": lambda *_: None,
+            "write_identity": lambda _: None,
+            "read_revision": lambda path: self._bucket.content_of(path.read_bytes()).revision,
+            "wait_for_next_segment": wait_for_next_segment,
+        }
+        with (
+            patch.dict(os.environ, environment),
+            patch.multiple(prepare, **replacements),
+            patch.object(save, "datetime", clock),
+        ):
+            yield
+
+    async def _replay(self, task: ReplayTask, folder: Path) -> dict[str, Any]:
+        plan = prepare.read_plan(folder)
+        base = self._bucket.content_of((folder / SCRATCH_SNAPSHOT).read_bytes())
+        replayed = [record.change.events.decode() for record in read_planned_records(plan, folder)]
+        assert base.revision + len(replayed) == plan.revision
+        entries = live_puts([(0, entry) for entry in (*base.entries, *replayed)])
+        keys = frozenset(entry.removeprefix("put ") for entry in entries)
+        if task.expected:
+            expected = self._bucket.backups[task.expected]
+            assert keys == expected.keys, f"the replay of {task.base} differs from {task.expected}"
+            return {}
+        self.on_result(task, plan.base.cluster_id, keys)
+        file = self._bucket.encode_snapshot(replace(base, entries=entries, revision=plan.revision, alarms=frozenset()))
+        source = SnapshotSource(
+            member="scratch",
+            members=("scratch",),
+            etcd_version=task.etcd_version,
+            revision=plan.revision,
+            latest_revision=plan.revision,
+            compacted_revision=plan.revision,
+            keys=len(entries),
+            confirmed=True,
+            hash=None,
+            first=file,
+            total=len(file),
+            chunks=no_blocks(),
+        )
+        return await save.store_snapshot(result_task(task, plan), source, self._bucket, Progress(), plan.time)

@@ -1,0 +1,99 @@
+"""The windows and the choice of a base follow from the names in the store."""
+
+from datetime import UTC, datetime, timedelta
+from itertools import permutations
+
+import pytest
+
+from etcd_operator.core.continuous.segments import Recording, Segment, Span, to_milliseconds
+from etcd_operator.core.continuous.windows import Base, Target, choose_base, find_windows
+from etcd_operator.core.helper.protocol import Failed
+
+START = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def at(seconds: float) -> datetime:
+    return START + timedelta(seconds=seconds)
+
+
+def span(first: int, last: int, since: float | None = None, until: float = 0, timeline: str = "ns.a") -> Span:
+    times = {} if since is None else {"since_ms": to_milliseconds(at(since)), "until_ms": to_milliseconds(at(until))}
+    return Span(timeline=timeline, first_revision=first, last_revision=last, **times)
+
+
+def recording(*spans: Span) -> Recording:
+    return Recording().with_files(Segment(span=item, checksum="0" * 32, is_encrypted=False).name for item in spans)
+
+
+def base(revision: int, seconds: int, latest: int = 0, timeline: str = "ns.a") -> Base:
+    return Base(
+        name=f"b{revision}",
+        timeline=timeline,
+        revision=revision,
+        latest_revision=latest or revision,
+        completed_at=at(seconds - 1),
+    )
+
+
+def periods(bases: list[Base], stored: Recording) -> list[tuple[float, float]]:
+    windows = find_windows(bases, stored)
+    return [((window.start - START).total_seconds(), (window.end - START).total_seconds()) for window in windows]
+
+
+def choice(target: Target, bases: list[Base], stored: Recording) -> str:
+    result = choose_base(target, bases, stored)
+    return result.message if isinstance(result, Failed) else result.name
+
+
+@pytest.mark.parametrize("order", list(permutations(range(3))))
+def test_overlapping_segments_join_in_any_order_of_listing(order: tuple[int, ...]) -> None:
+    spans = [span(1, 10, 0, 10), span(8, 20, 7, 20), span(21, 20, 20, 30)]
+    stored = Recording()
+    for index in order:
+        stored = stored.with_spans([spans[index]])
+    assert stored.spans == (span(1, 20, 0, 30),)
+
+
+@pytest.mark.parametrize("name", ["notes.txt", "ns.a.1-2.0-0.zst", f"ns.a.{5:019d}-{1:019d}.0-0.{'0' * 32}.zst"])
+def test_other_files_are_ignored(name: str) -> None:
+    assert Recording().with_files([name]) == Recording()
+
+
+def test_late_revisions_can_be_recovered_only_by_number() -> None:
+    bases, stored = [base(5, 2)], recording(span(1, 10, 0, 10.9), span(11, 20), span(21, 30, 40.1, 50))
+    assert periods(bases, stored) == [(2, 10), (41, 50)]
+    assert choice(Target(revision=15), bases, stored) == "b5"
+    assert "2026-01-01T00:00:10Z and 2026-01-01T00:00:41Z" in choice(Target(time=at(20)), bases, stored)
+
+
+def test_gap_needs_a_later_base() -> None:
+    stored = recording(span(1, 10, 0, 10), span(21, 30, 40, 50))
+    assert periods([base(5, 2)], stored) == [(2, 10)]
+    assert "revision 10." in choice(Target(), [base(5, 2)], stored)
+    assert periods([base(5, 2), base(25, 45)], stored) == [(2, 10), (45, 50)]
+    assert "revision 10 and revision 25" in choice(Target(revision=22), [base(5, 2), base(25, 45)], stored)
+
+
+def test_base_that_may_be_newer_than_the_target_is_not_chosen() -> None:
+    bases, stored = [base(5, 2), base(20, 20, latest=24)], recording(span(1, 30, 0, 50))
+    assert [choice(Target(revision=revision), bases, stored) for revision in (22, 24)] == ["b5", "b20"]
+    assert [choice(Target(time=at(seconds)), bases, stored) for seconds in (19, 20)] == ["b5", "b20"]
+
+
+def test_invalid_revisions_affect_only_the_period_between_their_bases() -> None:
+    bases = [base(5, 2), base(10, 20), base(20, 40)]
+    stored = recording(span(1, 30, 0, 50)).with_files([span(11, 20, 18).invalid_marker])
+    assert periods(bases, stored) == [(2, 18), (40, 50)]
+    assert [choice(Target(revision=revision), bases, stored)[:3] for revision in (9, 15, 25)] == ["b5", "Can", "b20"]
+
+
+def test_target_in_two_timelines_is_ambiguous() -> None:
+    bases = [base(5, 2), base(6, 62, timeline="ns.b")]
+    stored = recording(span(1, 30, 0, 50), span(1, 30, 60, 70, timeline="ns.b"))
+    assert "Name the backup" in choice(Target(revision=20), bases, stored)
+    assert choice(Target(time=at(65)), bases, stored) == "b6"
+
+
+def test_latest_point_is_refused_while_a_newer_timeline_has_no_base() -> None:
+    stored = recording(span(1, 30, 0, 50), span(99, 100, 60, 70, timeline="ns.b"))
+    assert "no backup has completed since" in choice(Target(), [base(5, 2)], stored)
