@@ -4,8 +4,6 @@ import base64
 import hmac
 import os
 import socket
-import subprocess
-import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,12 +11,12 @@ from email.utils import formatdate
 from pathlib import Path
 
 from integration.etcd_processes import free_ports
+from integration.server_process import run_server
 from localcluster.build import programs
 from localcluster.progress import Progress
 
 ACCOUNT, CONTAINER = "backups", "etcd"
 ACCOUNT_KEY = base64.b64encode(b"nobody-guesses-this").decode()
-START_TIMEOUT_SECONDS = 60
 
 
 @contextmanager
@@ -28,22 +26,10 @@ def run_azurite(folder: Path) -> Iterator[str]:
     flags = ["--blobHost=127.0.0.1", f"--blobPort={port}", "--inMemoryPersistence", "--disableTelemetry"]
     command = [*map(str, programs.azurite(Progress())), *flags]
     environment = {**os.environ, "AZURITE_ACCOUNTS": f"{ACCOUNT}:{ACCOUNT_KEY}"}
-    log = folder / "log"
-    with (
-        log.open("wb") as output,
-        subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output) as process,
-    ):
-        try:
-            deadline = time.monotonic() + START_TIMEOUT_SECONDS
-            while not _is_listening(port):
-                assert process.poll() is None, log.read_text()
-                assert time.monotonic() < deadline, log.read_text()
-                time.sleep(0.1)
-            endpoint = f"http://127.0.0.1:{port}/{ACCOUNT}"
-            _create_container(endpoint)
-            yield endpoint
-        finally:
-            process.kill()
+    with run_server(command, folder, lambda: _is_listening(port), environment):
+        endpoint = f"http://127.0.0.1:{port}/{ACCOUNT}"
+        _create_container(endpoint)
+        yield endpoint
 
 
 def _is_listening(port: int) -> bool:
@@ -65,4 +51,4 @@ def _create_container(endpoint: str) -> None:
     signature = hmac.digest(base64.b64decode(ACCOUNT_KEY), "\n".join(signed_lines).encode(), "sha256")
     headers["Authorization"] = f"SharedKey {ACCOUNT}:{base64.b64encode(signature).decode()}"
     request = urllib.request.Request(f"{endpoint}/{CONTAINER}?restype=container", method="PUT", headers=headers)
-    urllib.request.urlopen(request, timeout=START_TIMEOUT_SECONDS).close()
+    urllib.request.urlopen(request, timeout=60).close()

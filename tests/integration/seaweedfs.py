@@ -1,8 +1,6 @@
 """Runs SeaweedFS on loopback, as an S3 server with versioning and Object Lock."""
 
 import json
-import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,10 +12,10 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from devtools.s3_server import S3_ACCESS_KEY, S3_SECRET_KEY
 from integration.etcd_processes import free_ports
+from integration.server_process import run_server
 from localcluster.build import programs
 from localcluster.progress import Progress
 
-START_TIMEOUT_SECONDS = 120
 _SERVICES = ("master", "volume", "filer", "s3")
 
 
@@ -40,17 +38,9 @@ def run_seaweedfs(folder: Path) -> Iterator[str]:
         *("-s3", f"-s3.config={folder / 's3.json'}", "-s3.port.iceberg=0"),
         *(f"-{name}={port}" for name, port in ports.items()),
     ]
-    url, log = f"http://127.0.0.1:{ports['s3.port']}", folder / "log"
-    with log.open("wb") as output, subprocess.Popen(command, cwd=folder, stdout=output, stderr=output) as process:
-        try:
-            deadline = time.monotonic() + START_TIMEOUT_SECONDS
-            while not _accepts_writes(url):
-                assert process.poll() is None, log.read_text()
-                assert time.monotonic() < deadline, log.read_text()
-                time.sleep(0.2)
-            yield url
-        finally:
-            process.kill()
+    url = f"http://127.0.0.1:{ports['s3.port']}"
+    with run_server(command, folder, lambda: _accepts_writes(url)):
+        yield url
 
 
 def s3_client(url: str) -> Any:

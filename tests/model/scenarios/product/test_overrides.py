@@ -61,16 +61,6 @@ def forbid_outage(world: Simulation) -> None:
     world.observers.append(check)
 
 
-def recreate_override_cluster(world: Simulation) -> None:
-    world.user.delete(CLUSTER, "e")
-    world.user.remove_finalizers(CLUSTER, "e")
-    world.run(5)
-    world.user.delete_claims("e")
-    world.run(5)
-    world.user.apply_again(CLUSTER, "e")
-    world.settle()
-
-
 def trusted_cas(world: Simulation) -> set[bytes]:
     return {secret_data(world.store.get("Secret", f"{name}-client") or {})["ca.crt"] for name in "ae"}
 
@@ -98,7 +88,7 @@ def test_events_move_there_and_back_without_consent(world: Simulation) -> None:
     world.settle()
     assert (reason(world), clusters_in_use(world)) == ("Bound", {"": "a"})
     assert "overrides" not in world.status(BINDING, "red")
-    recreate_override_cluster(world)
+    world.recreate_cluster("e")
     assert world.is_ready(CLUSTER, "e")
 
 
@@ -269,7 +259,7 @@ def test_recreated_override_cluster_does_not_start_empty(world: Simulation, reso
     start_with(world, resource)
     if binding != "kept":
         world.user.delete(BINDING, "red")
-    recreate_override_cluster(world)
+    world.recreate_cluster("e")
     if binding == "applied again":
         world.user.apply_again(BINDING, "red")
         world.settle()
@@ -281,7 +271,7 @@ def test_api_server_restarts_after_the_user_accepts_an_empty_override_cluster(wo
     start_clusters(world)
     start_with(world, PODS)
     pods = set(world.api_servers["red"].instances)
-    recreate_override_cluster(world)
+    world.recreate_cluster("e")
     world.user.accept_other_data("e")
     world.settle()
     assert reason(world) == "Bound"

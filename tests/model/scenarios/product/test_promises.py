@@ -36,17 +36,6 @@ def start_api_server(world: Simulation, tenant: str = "red", **fields: Any) -> N
     assert world.ledger.of_tenant[tenant]
 
 
-def recreate_cluster(world: Simulation) -> None:
-    """Delete the cluster and its claims by force, and apply it again."""
-    world.user.delete(CLUSTER, "a")
-    world.user.remove_finalizers(CLUSTER, "a")
-    world.run(5)
-    world.user.delete_claims("a")
-    world.run(5)
-    world.user.apply_again(CLUSTER, "a")
-    world.settle()
-
-
 def fenced_migration(world: Simulation) -> None:
     world.user.create_cluster("b")
     world.user.create_migration()
@@ -67,7 +56,7 @@ def test_api_server_does_not_follow_a_recreated_cluster(
     start_api_server(world)
     if is_binding_applied_again:
         world.user.delete(BINDING, "red")
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     world.user.apply_again(BINDING, "red")
     world.settle()
     assert not world.is_ready(BINDING, "red")
@@ -99,7 +88,7 @@ def test_orphaned_api_server_pod_does_not_follow_a_recreated_cluster(world: Simu
     start_api_server(world)
     world.user.delete(BINDING, "red")
     world.user.delete("Deployment", "red", "Orphan")
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     assert world.phase(CLUSTER, "a") == "Blocked"
     (pod,) = world.api_servers["red"].instances
     world.user.delete("Pod", pod)
@@ -129,7 +118,7 @@ def test_backup_that_stays_in_the_manifest_does_not_reset_the_data_again(
     assert world.write("a")
     world.run(10)
 
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     assert "accept-data" in world.describe()
     assert not world.leader("a")
     world.user.accept_other_data("a")
@@ -141,7 +130,7 @@ def test_api_server_restarts_before_it_is_bound_to_accepted_data(world: Simulati
     start_cluster(world, "Provided")
     start_api_server(world)
     before = set(world.api_servers["red"].instances)
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     world.user.accept_other_data("a")
     world.run_until(lambda: world.is_ready(BINDING, "red"))
     assert before.isdisjoint(world.api_servers["red"].instances)
@@ -190,7 +179,7 @@ def test_tenant_leaves_one_object_outside_its_namespace(world: Simulation) -> No
     world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
     world.settle()
     assert len(world.store.all("ConfigMap")) == before + 1
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     assert world.is_ready(CLUSTER, "a")
 
 
@@ -291,7 +280,7 @@ def test_blocked_binding_gets_no_certificate_of_a_recreated_cluster(world: Simul
     start_api_server(world)
     block_binding(world)
     before = certificate_copy(world)
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     world.run(2, seconds=120)
     assert certificate_copy(world) == before
 
@@ -396,7 +385,7 @@ def test_backups_of_a_recreated_cluster_expire_nothing(world: Simulation) -> Non
     world.user.schedule("a", keep_last=3)
     world.wait_for_scheduled_backups(4)
     real = set(world.bucket.backups)
-    recreate_cluster(world)
+    world.recreate_cluster("a")
     world.wait_for_scheduled_backups(4)
     assert real < set(world.bucket.backups)
 

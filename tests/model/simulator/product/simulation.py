@@ -25,6 +25,16 @@ class Simulation(ProductWorld):
             self.step(60 * SCHEDULE_MINUTES)
             self.run(5)
 
+    def recreate_cluster(self, name: str) -> None:
+        """Delete a cluster and its claims by force, and apply it again."""
+        self.user.delete("EtcdCluster", name)
+        self.user.remove_finalizers("EtcdCluster", name)
+        self.run(5)
+        self.user.delete_claims(name)
+        self.run(5)
+        self.user.apply_again("EtcdCluster", name)
+        self.settle()
+
     def phase(self, kind: str, name: str) -> str:
         return str(self.status(kind, name).get("phase", ""))
 
