@@ -56,23 +56,22 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
 
     labels = {SCHEDULE_LABEL: schedule.metadata.name}
     backups = await reader.scan(ETCDBACKUPS, namespace, parse_own_backup, labels=labels)
-    return Observation(
+    observed = Observation(
         schedule=schedule,
         raw=raw,
         at=now,
         backups=sort_backups(backups, now),
         cluster=cluster_status,
         cluster_spec=cluster_spec,
-        store_check=await _find_store_check(reader, schedule, cluster_spec),
     )
+    return replace(observed, store_check=await _find_store_check(reader, observed))
 
 
-async def _find_store_check(
-    reader: Reader, schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec | None
-) -> StoreRun | None:
+async def _find_store_check(reader: Reader, observed: Observation) -> StoreRun | None:
     """Return the test of the store if it is needed or still has a pod. See `observe_store_run` for its state."""
-    task = store_check_task(schedule, cluster or EtcdClusterSpec())
-    is_needed = not schedule.spec.suspend and schedule.status.checked_store != task.id
+    schedule = observed.schedule
+    task = store_check_task(schedule, observed.cluster_spec or EtcdClusterSpec())
+    is_needed = not observed.is_suspended and schedule.status.checked_store != task.id
     if is_needed or await reader.get(PODS, schedule.metadata.namespace, task.name):
         return StoreRun(owner=schedule, task=task)
     return None
