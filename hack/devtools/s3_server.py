@@ -27,6 +27,7 @@ class S3Server:
     folder: Path
     address: str = "127.0.0.1"
     port: int = 0
+    secret_key: str = S3_SECRET_KEY
     ca: KeyPair = field(default_factory=lambda: generate_ca("s3 tests", datetime.now(UTC)))
     _process: subprocess.Popen[bytes] | None = None
 
@@ -41,7 +42,7 @@ class S3Server:
     @property
     def keys(self) -> dict[str, str]:
         """The credentials, as the data of a Secret."""
-        return {"AWS_ACCESS_KEY_ID": S3_ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": S3_SECRET_KEY}
+        return {"AWS_ACCESS_KEY_ID": S3_ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": self.secret_key}
 
     def bucket(self, name: str) -> Path:
         """Create the bucket if necessary, and return its directory."""
@@ -60,7 +61,7 @@ class S3Server:
         command = [
             str(ensure_s3_server(Progress())),
             *("--port", f"{bracket_ipv6(self.address)}:{self.port}"),
-            *("--access", S3_ACCESS_KEY, "--secret", S3_SECRET_KEY),
+            *("--access", S3_ACCESS_KEY, "--secret", self.secret_key),
             *("--cert", str(self.folder / "tls.crt"), "--key", str(self.folder / "tls.key")),
             *("--quiet", "posix", str(self.data)),
         ]

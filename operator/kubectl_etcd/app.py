@@ -178,7 +178,7 @@ def backups(
     ctx: Context,
     name: OptionalName = None,
     store: StoreFile = None,
-    verify: Annotated[bool, Option("--verify", help="With --store, download each backup and verify it.")] = False,
+    verify: Annotated[bool, Option("--verify", help="With --store, download and verify all files.")] = False,
     image: Annotated[str | None, Option(help="With --store, the operator's image. Default: detected.")] = None,
     all_namespaces: AllNamespaces = False,
     output: Format = None,

@@ -25,6 +25,7 @@ from etcd_operator.agent.continuous.listing import read_recording
 from etcd_operator.agent.continuous.recorder import Recorder
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.etcd.client import open_channel
@@ -118,7 +119,10 @@ class Lab:
 
     @contextlib.asynccontextmanager
     async def recording(
-        self, recipients: tuple[str, ...] = (), clock: Callable[[], float] = time.time
+        self,
+        recipients: tuple[str, ...] = (),
+        clock: Callable[[], float] = time.time,
+        connect: Callable[[], BackupStore] | None = None,
     ) -> AsyncIterator[Recorder]:
         """Run a recorder, and wait until it has caught up."""
         task = RecorderTask(
@@ -129,7 +133,7 @@ class Lab:
             recipients=recipients,
             interval_seconds=0.2,
         )
-        recorder = Recorder(task, self.store, clock)
+        recorder = Recorder(task, connect or (lambda: self.store), clock)
 
         async def is_current() -> bool:
             return recorder.report().idle is not None

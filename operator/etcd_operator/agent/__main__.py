@@ -38,7 +38,7 @@ def _build_parser() -> argparse.ArgumentParser:
 
     add("find-latest", "backup.catalog:latest_main", "Find the latest backup in a store.")
     listing = add("list", "continuous.catalog:main", "Print the backups and the recovery windows in a store.")
-    listing.add_argument("--verify", action="store_true", help="Download each backup, and verify its checksums.")
+    listing.add_argument("--verify", action="store_true", help="Download each file, and verify its checksums.")
     check = add("check-store", "backup.check:main", "Write, read and delete a small file in a store.")
     check.add_argument("--needs-deletion", action="store_true", help="Fail if the store refuses the deletion.")
 

@@ -70,6 +70,6 @@ def _store_source(
     kubectl: Kubectl, cluster: EtcdCluster, file: Path, base: str | None, target: RecoveryTarget
 ) -> Manifest:
     store = read_store(file)
-    _, windows = read_catalog(kubectl, store, cluster, cluster.status.agent or find_agent(kubectl), verify=False)
+    windows = read_catalog(kubectl, store, cluster, cluster.status.agent or find_agent(kubectl), verify=False).windows
     check_target(target, [window for own_windows in windows.values() for window in own_windows], datetime.now(UTC))
     return {"location": {"store": as_json(store), **({"name": base} if base else {})}}

@@ -7,6 +7,7 @@ import json
 import secrets
 import time
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import list_names
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
@@ -41,17 +43,26 @@ from kubectl_etcd.files import read_store
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
 from kubectl_etcd.model.backups import restore_timeout
-from kubectl_etcd.model.recovery_windows import Windows, parse_windows
+from kubectl_etcd.model.recovery_windows import Windows, parse_damaged_segments, parse_windows
 from kubectl_etcd.model.stored_backups import choose_stored_backup, parse_listing, stored_backup_table
 
 #: Ends a pod that hangs, or whose plugin was killed.
 _LIST_DEADLINE_SECONDS, _VERIFY_DEADLINE_SECONDS = 1800, 24 * 3600
 
 
+@dataclass(frozen=True, slots=True)
+class Catalog:
+    """What a store has. The backups are sorted oldest first. Only a verification finds damaged segments."""
+
+    backups: list[StoredBackup]
+    windows: Windows
+    damaged_segments: list[str]
+
+
 def list_stored_backups(
     kubectl: Kubectl, name: str | None, file: Path, *, verify: bool, image: str | None, output: Output | None
 ) -> None:
-    """Print the backups in a store. Raises `CommandError` if `verify` is set and a backup cannot be restored.
+    """Print the backups in a store. Raises `CommandError` if `verify` is set and a file cannot be restored.
 
     Args:
         name: The EtcdCluster whose settings for helper pods apply, or None for the defaults.
@@ -59,7 +70,8 @@ def list_stored_backups(
     store = read_store(file)
     cluster = objects.get(kubectl, EtcdCluster, name) if name else None
     agent = AgentStatus(image=image) if image else find_agent(kubectl)
-    backups, windows = read_catalog(kubectl, store, cluster, agent, verify=verify)
+    catalog = read_catalog(kubectl, store, cluster, agent, verify=verify)
+    backups, windows = catalog.backups, catalog.windows
     if output:
         items = [json.loads(backup.to_json()) for backup in backups]
         periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
@@ -72,6 +84,8 @@ def list_stored_backups(
         terminal.note(f"No backups were found in {store_url(store)}{hint}")
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
         raise CommandError(f"{count} of {len(backups)} backups cannot be restored.")
+    if damaged := catalog.damaged_segments:
+        raise CommandError(f"The recovery windows omit these damaged segments: {list_names(damaged)}.")
 
 
 def restore_stored_backup(
@@ -90,7 +104,7 @@ def restore_stored_backup(
     cluster = get_restorable_cluster(kubectl, name)
     check_no_unfinished_restore(kubectl, name)
     agent = cluster.status.agent or find_agent(kubectl)
-    backup = choose_stored_backup(read_catalog(kubectl, store, cluster, agent, verify=False)[0], source)
+    backup = choose_stored_backup(read_catalog(kubectl, store, cluster, agent, verify=False).backups, source)
     if backup.recipients and not identity_secret:
         raise CommandError(f"Backup {backup.name} is encrypted. Pass --identity-secret with the name of its Secret.")
     effects = consequences.of_stored_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
@@ -106,8 +120,8 @@ def restore_stored_backup(
 
 def read_catalog(
     kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: AgentStatus, *, verify: bool
-) -> tuple[list[StoredBackup], Windows]:
-    """Return the backups and the recovery windows in the store, oldest first. Raises `CommandError`."""
+) -> Catalog:
+    """List the store with a temporary pod. Raises `CommandError`."""
     spec = cluster.spec if cluster else EtcdClusterSpec()
     task = StoreTask(
         name=f"etcd-backups-{secrets.token_hex(3)}",
@@ -130,7 +144,7 @@ def read_catalog(
     backups = parse_listing(log)
     if len(backups) != count:
         raise CommandError(f"The pod's log has only {len(backups)} of {count} backups. The kubelet has rotated it.")
-    return backups, parse_windows(log)
+    return Catalog(backups, parse_windows(log), parse_damaged_segments(log))
 
 
 def _of_plugin(manifest: Manifest) -> Manifest:

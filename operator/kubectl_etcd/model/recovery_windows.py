@@ -10,7 +10,7 @@ from rich.text import Text
 
 from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.continuous.protocol import WINDOW_LINE_PREFIX
+from etcd_operator.core.continuous.protocol import DAMAGED_LINE_PREFIX, WINDOW_LINE_PREFIX
 from etcd_operator.core.kube.timestamps import timestamp
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import duration, relative, table
@@ -87,6 +87,11 @@ def parse_windows(log: str) -> Windows:
             fields = json.loads(line.removeprefix(WINDOW_LINE_PREFIX))
             windows.setdefault(fields.pop("schedule"), []).append(RecoveryWindow.model_validate(fields))
     return windows
+
+
+def parse_damaged_segments(log: str) -> list[str]:
+    """Return the names of the damaged segments in the output of the agent's `list --verify`."""
+    return [line.removeprefix(DAMAGED_LINE_PREFIX) for line in log.splitlines() if line.startswith(DAMAGED_LINE_PREFIX)]
 
 
 def windows_view(schedule: str, windows: Sequence[RecoveryWindow], now: datetime) -> Group:

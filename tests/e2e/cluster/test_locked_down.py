@@ -5,9 +5,19 @@ from pathlib import Path
 
 import pytest
 
-from e2e.framework.backups import apply_backup, restore, wait_backup_state, wait_restore_state
+from devtools.s3_server import S3Server
+from e2e.framework.backups import (
+    apply_backup,
+    pass_a_moment,
+    recover_to,
+    restore,
+    start_recording,
+    wait_backup_state,
+    wait_restore_state,
+)
 from e2e.framework.cluster import Etcd, Manifest, is_true
 from e2e.framework.locked_down import ALLOWED_RESOURCES, LABEL_ERROR, REQUIRED_LABELS, TOLERATION, UID_ERROR, lock_down
+from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.kube.names import OLD_DATA
 from etcd_operator.core.kube.pod_security import restricted_container
 
@@ -26,13 +36,14 @@ def locked_down(etcd: Etcd, tmp_path: Path) -> Iterator[None]:
         yield
 
 
-def test_life_cycle(etcd: Etcd) -> None:
+def test_life_cycle(etcd: Etcd, s3: S3Server) -> None:
     create(etcd)
     etcdctl(etcd, "put", "greeting", "old")
     back_up(etcd)
     etcdctl(etcd, "put", "greeting", "new")
     restore_and_roll_back(etcd)
     recover_quorum(etcd)
+    recover_point_in_time(etcd, s3)
 
     etcd.patch({"spec": {"healing": {"oldDataRetention": "0s"}}})
     etcd.cluster.wait_for(
@@ -120,6 +131,18 @@ def recover_quorum(etcd: Etcd) -> None:
     )
     wait_ready(etcd)
     assert read_greeting(etcd) == "new"
+
+
+def recover_point_in_time(etcd: Etcd, s3: S3Server) -> None:
+    start_recording(etcd, s3)
+    etcdctl(etcd, "put", "greeting", "recorded")
+    moment = pass_a_moment()
+    etcdctl(etcd, "put", "greeting", "mistake")
+    recover_to(etcd, moment)
+    wait_ready(etcd)
+    assert read_greeting(etcd) == "recorded"
+    etcd.cluster.delete("etcdbackupschedules", etcd.namespace, "a")
+    etcd.cluster.kubectl("delete", "etcdbackups", "-n", etcd.namespace, "-l", SCHEDULE_LABEL)
 
 
 def wait_ready(etcd: Etcd) -> None:

@@ -23,6 +23,7 @@ from e2e.framework.backups import (
     apply_s3_secrets,
     restore,
     s3_store,
+    start_recording,
     store_of,
     wait_backup_state,
     wait_restore_state,
@@ -30,7 +31,6 @@ from e2e.framework.backups import (
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
 from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
-from etcd_operator.api.base import API_VERSION
 from etcd_operator.core.kube.timestamps import timestamp
 
 pytestmark = [pytest.mark.slow, pytest.mark.journey, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
@@ -234,12 +234,8 @@ def create_config_maps(hosted: HostedApiServer) -> Iterator[dict[str, datetime]]
 
 
 def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd: Etcd, s3: S3Server) -> None:
-    apply_s3_secrets(etcd, s3)
+    start_recording(etcd, s3)
     store, plugin = store_of(etcd, s3), Plugin(etcd.cluster.kubeconfig, etcd.namespace)
-    spec = {"clusterRef": {"name": "a"}, "schedule": "@yearly", "store": store, "continuous": {"enabled": True}}
-    metadata = {"name": "a", "namespace": etcd.namespace}
-    etcd.cluster.apply({"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": metadata, "spec": spec})
-    etcd.cluster.kubectl("wait", "-n", etcd.namespace, "etcdbackupschedule/a", "--for=condition=Ready", "--timeout=2m")
     with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
         with create_config_maps(hosted) as acknowledged:

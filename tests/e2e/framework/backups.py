@@ -1,13 +1,17 @@
 """Helpers that take backups and restore them as a user would."""
 
 import json
+import time
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
 from devtools.s3_server import BUCKET, S3Server
 from e2e.framework.cluster import Etcd, Manifest
+from e2e.framework.locked_down import REQUIRED_LABELS
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from etcd_operator.core.kube.timestamps import timestamp
 
 #: Time for staging, a restart of all members, and a possible operator crash.
 RESTORE_TIMEOUT_SECONDS = 120.0
@@ -27,7 +31,7 @@ def apply_backup(etcd: Etcd, name: str, store: Manifest, **spec: Any) -> None:
 def apply_s3_secrets(etcd: Etcd, s3: S3Server) -> None:
     """Apply the Secrets with the S3 server's credentials and CA."""
     for name, content in (("s3", s3.keys), ("s3-ca", {"ca.crt": s3.ca.cert_pem.decode()})):
-        metadata = {"name": name, "namespace": etcd.namespace}
+        metadata = {"name": name, "namespace": etcd.namespace, "labels": REQUIRED_LABELS}
         etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": content})
 
 
@@ -100,3 +104,29 @@ def back_up_greeting(etcd: Etcd, s3: S3Server) -> str:
 def location_of(etcd: Etcd, s3: S3Server, backup: str) -> Manifest:
     """Refer to a backup by location only, so that its metadata is unknown until the download."""
     return {"location": {"store": store_of(etcd, s3), "name": backup}}
+
+
+def start_recording(etcd: Etcd, s3: S3Server) -> None:
+    """Apply a schedule with continuous backup that has the cluster's name, and wait for its first window."""
+    apply_s3_secrets(etcd, s3)
+    continuous = {"enabled": True, "interval": "2s"}
+    spec = {"clusterRef": {"name": etcd.name}, "schedule": "@yearly", "store": store_of(etcd, s3)}
+    head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdBackupSchedule", "metadata": {"name": etcd.name}}
+    etcd.cluster.apply({**head, "spec": {**spec, "continuous": continuous}}, namespace=etcd.namespace)
+    schedule = f"etcdbackupschedule/{etcd.name}"
+    etcd.cluster.kubectl("wait", "-n", etcd.namespace, schedule, "--for=condition=Ready", "--timeout=2m")
+
+
+def pass_a_moment() -> str:
+    """Return a whole second that follows all earlier writes, and precedes all later ones."""
+    time.sleep(2)
+    moment = timestamp(datetime.now(UTC))
+    time.sleep(1)
+    return moment
+
+
+def recover_to(etcd: Etcd, moment: str) -> None:
+    """Restore in place from the schedule of `start_recording`."""
+    fields = {"from": {"scheduleRef": {"name": etcd.name}}, "recoveryTarget": {"time": moment}}
+    restore(etcd, "point-in-time", clusterRef={"name": etcd.name}, safetySnapshot=False, **fields)
+    wait_restore_state(etcd, "point-in-time", "Completed")

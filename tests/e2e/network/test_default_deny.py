@@ -13,7 +13,7 @@ import pytest
 
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
-from e2e.framework import backups, proxies
+from e2e.framework import backups, proxies, rotation
 from e2e.framework.cluster import OPERATOR, OPERATOR_PODS, Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
 from e2e.framework.members import delete_claim_and_pod
 from e2e.framework.node_ports import read_through_node_port
@@ -151,6 +151,22 @@ def test_volume_backup_is_restored_through_the_relay(etcd: Etcd) -> None:
     backups.apply_backup(etcd, "volume", {"volume": {"claimName": "backups"}})
     backups.wait_backup_state(etcd, "volume", "Completed")
     restore_and_check(etcd, "volume")
+
+
+def test_recording_survives_access_control_and_a_ca_rotation(etcd: Etcd, s3: S3Server) -> None:
+    backups.start_recording(etcd, s3)
+    before = etcd.secret("client-ca")["tls.crt"]
+    etcd.patch({"spec": {"accessControl": {"enabled": True}, "tls": {"client": {"rotationGracePeriod": "1s"}}}})
+    etcd.wait_status(lambda status: status.get("accessControl", {}).get("phase") == "Enforced", what="access control")
+    rotation.rotate(etcd, "client", "1")
+    rotation.wait_rotated(etcd, "client", before)
+    etcd.cluster.kubectl("wait", "-n", etcd.namespace, "etcdbackupschedule/a", "--for=condition=Ready", "--timeout=2m")
+    etcd.put("recorded", "yes")
+    moment = backups.pass_a_moment()
+    etcd.put("recorded", "no")
+    backups.recover_to(etcd, moment)
+    assert etcd.read("recorded") == "yes"
+    etcd.cluster.delete("etcdbackupschedules", etcd.namespace, "a")
 
 
 def test_temporary_policies_are_deleted(etcd: Etcd) -> None:

@@ -1,27 +1,36 @@
 """The recorder copies a real etcd's revisions to a store, and a replay in a scratch etcd reproduces them."""
 
 import asyncio
+import json
 import os
 import random
 import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from devtools.s3_server import S3Server
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous import recorder, replay
+from etcd_operator.agent.continuous.catalog import print_catalog
 from etcd_operator.agent.continuous.listing import read_recording
 from etcd_operator.agent.continuous.prune import prune
+from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.settings import MountedCredentials
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
-from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS
 from integration.support import until
+from kubectl_etcd.model.recovery_windows import parse_damaged_segments, parse_windows
 from support.encryption import IDENTITY, RECIPIENT
 
 pytestmark = pytest.mark.slow
@@ -212,6 +221,77 @@ async def test_store_outage_bounds_memory_and_loses_nothing(lab: Lab, monkeypatc
         hidden.rename(lab.segment_folder)
         await lab.wait_until_stored()
     assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def test_store_that_hangs_is_named_as_the_cause(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recorder, "SLOW_UPLOAD_SECONDS", 0.2)
+    monkeypatch.setattr(recorder, "SHUTDOWN_SECONDS", 0.1)
+
+    async def hang(*_: object) -> None:
+        await asyncio.Event().wait()
+
+    async with lab.recording() as running:
+        await lab.wait_until_stored()
+        monkeypatch.setattr(Folder, "put", hang)
+        await lab.put(b"key")
+
+        async def has_problem() -> bool:
+            return "The store has not accepted" in running.report().problem
+
+        await until(has_problem)
+
+
+async def test_rotated_credentials_are_used_without_a_restart(
+    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server, secret = S3Server(tmp_path / "s3"), tmp_path / "secret"
+    (tmp_path / "store").symlink_to(server.bucket("store"))
+    (tmp_path / "ca.crt").write_bytes(server.ca.cert_pem)
+    secret.mkdir()
+    for name, value in server.keys.items():
+        monkeypatch.setenv(name, value)
+        (secret / name).write_text(value)
+    server.start()
+    try:
+        store = Store.model_validate({"s3": {"bucket": "store", "endpoint": server.url}})
+        settings = json.loads(store_access(store, SCHEDULE).env[0]["value"])
+        monkeypatch.setenv(STORE_VARIABLE, json.dumps({**settings, "ca": str(tmp_path / "ca.crt")}))
+        connect = partial(recorder.open_with_current_credentials, MountedCredentials(secret))
+        async with lab.recording(connect=connect) as running:
+            await lab.wait_until_stored()
+            server.stop()
+            server.secret_key = "rotated"
+            server.start()
+            revision = await lab.put(b"key")
+
+            async def is_refused() -> bool:
+                return "SignatureDoesNotMatch" in running.report().problem
+
+            await until(is_refused)
+            (secret / "AWS_SECRET_ACCESS_KEY").write_text("rotated\n")
+            await lab.wait_until_stored(revision)
+    finally:
+        server.stop()
+    assert len([span for span in (await read_recording(lab.store, SCHEDULE)).spans if span.is_timed]) == 1
+
+
+async def test_verification_ends_the_window_at_a_damaged_segment(lab: Lab, capsys: pytest.CaptureFixture[str]) -> None:
+    async with lab.recording():
+        await lab.back_up()
+        revisions = []
+        for _ in range(2):
+            await asyncio.sleep(2.1)
+            revisions.append(await lab.wait_until_stored(await lab.put(b"key")))
+    path = next(lab.segment_folder.glob(f"*.{revisions[0]:019d}-{revisions[0]:019d}.*"))
+    path.write_bytes(path.read_bytes()[:-1])
+    logs = []
+    for verify in (False, True):
+        await print_catalog(lab.store, verify=verify)
+        logs.append(capsys.readouterr().out)
+    assert [parse_damaged_segments(log) for log in logs] == [[], [f"{lab.segment_folder.name}/{path.name}"]]
+    unverified, verified = (parse_windows(log).get(SCHEDULE, ()) for log in logs)
+    assert unverified[-1].end is not None
+    assert all(window.end and window.end < unverified[-1].end for window in verified)
 
 
 async def test_recording_continues_after_etcd_restarts(lab: Lab) -> None:

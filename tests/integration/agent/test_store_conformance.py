@@ -183,7 +183,7 @@ async def test_segments_are_scanned_apart_from_the_backups(store: BackupStore) -
     assert await scan(folder) == []
     for name in (f"{folder}/a", f"{folder}/b", f"{segment_folder('auto-2')}/c", "backup.json"):
         await store.put(name, b"")
-    assert (await scan(folder), (await store.list()).keys()) == (["a", "b"], {"backup.json"})
+    assert (await scan(folder), set(await store.list())) == (["a", "b"], {"backup.json"})
     await store.delete(f"{folder}/a")
     assert await scan(folder) == ["b"]
 

@@ -392,6 +392,19 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             {"spec": {"bootstrap": {"from": {"backupRef": THEIRS}}}},
         ),
         *(
+            (
+                "EtcdCluster",
+                {"bootstrap": {"from": {"scheduleRef": MINE}, "recoveryTarget": {"revision": 1}, **fields}},
+                {"metadata": {"labels": {"team": "a"}}},
+                {"spec": {"bootstrap": {"recoveryTarget": {"revision": 2}}}},
+            )
+            for fields in (
+                {"from": {"scheduleRef": THEIRS}},
+                {"from": {"location": {"store": {"s3": {**STORE["s3"], "credentialsRef": THEIRS}}}}},
+                {"decryption": {"identityRef": THEIRS}},
+            )
+        ),
+        *(
             ("EtcdMigration", spec, {"metadata": {"labels": {"team": "a"}}}, {"spec": change})
             for spec, change in (
                 ({"source": SOURCE | {"passwordRef": THEIRS}}, {"source": {"endpoints": ["https://attacker:2379"]}}),

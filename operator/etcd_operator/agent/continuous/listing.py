@@ -1,4 +1,4 @@
-"""Reads which segments a store has."""
+"""Reads the segments in a store."""
 
 from collections.abc import AsyncIterator, Sequence
 
@@ -19,6 +19,11 @@ async def scan_segments(store: BackupStore, schedule: str, timeline: str) -> Asy
     async for names in store.scan(segment_folder(schedule)):
         segments = filter(None, map(Segment.parse, names))
         yield [segment for segment in segments if segment.span.timeline == timeline]
+
+
+async def read_segment(store: BackupStore, schedule: str, segment: Segment) -> bytes:
+    """Return the content as it is stored. Raises `StoreError`."""
+    return b"".join([chunk async for chunk in store.read(stored_name(schedule, segment.name))])
 
 
 def stored_name(schedule: str, file: str) -> str:

@@ -19,7 +19,7 @@ from etcd_operator.agent.backup.catalog import read_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.continuous.codec import decrypt, read_records
-from etcd_operator.agent.continuous.listing import read_recording, scan_segments, stored_name
+from etcd_operator.agent.continuous.listing import read_recording, read_segment, scan_segments, stored_name
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.encryption import mounted_identities
@@ -247,8 +247,7 @@ class _SegmentFiles:
         """Store the decrypted segment. Return the arrival of each revision, or why the segment is unusable."""
         name, path = stored_name(self._schedule, segment.name), self._folder / segment.name
         try:
-            stored = b"".join([chunk async for chunk in self._store.read(name)])
-            content = decrypt(segment, stored, self._identities)
+            content = decrypt(segment, await read_segment(self._store, self._schedule, segment), self._identities)
             arrivals = [record.arrived_ms for record in read_records(segment.span, content)]
         except ObjectNotFoundError:
             return f"Segment {name} was deleted."

@@ -11,6 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -24,16 +25,19 @@ from etcd_operator.agent.continuous.listing import read_recording, stored_name
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import Recording, Segment, Span, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
-from etcd_operator.core.helper.protocol import TASK_VARIABLE
+from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 
 CONFIRM_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 1.0
 STORE_RETRY_SECONDS: Final = 5.0
+#: The store's client retries for minutes before it reports an error. The report names the store after this time.
+SLOW_UPLOAD_SECONDS: Final = 20.0
 _WATCH_STALL_SECONDS: Final = 30.0
 #: While this much waits for the store, the recorder closes its watch. etcd's history then serves as the buffer.
 MAX_PENDING_BYTES: Final = 16 * 2**20
@@ -67,11 +71,19 @@ class _Upload:
 
 
 class Recorder:
-    """Copies revisions from etcd to the store. `clock` returns the Unix time in seconds."""
+    """Copies revisions from etcd to the store.
 
-    def __init__(self, task: RecorderTask, store: BackupStore, clock: Callable[[], float] = time.time) -> None:
+    Args:
+        connect: Opens the store, or raises `StoreError`. It is called again after each error of the store.
+        clock: Returns the Unix time in seconds.
+    """
+
+    def __init__(
+        self, task: RecorderTask, connect: Callable[[], BackupStore], clock: Callable[[], float] = time.time
+    ) -> None:
         self._task = task
-        self._store = store
+        self._connect = connect
+        self._store = connect()
         self._clock = clock
         self._latest_ms = 0
         self._started_ms = self._now_ms()
@@ -86,6 +98,7 @@ class Recorder:
         self._has_diverged = False
         self._etcd_problem = ""
         self._store_problem = ""
+        self._upload_started_ms = 0
 
     def report(self) -> RecorderReport:
         idle = self._cutter.idle_span if self._cutter else None
@@ -96,8 +109,12 @@ class Recorder:
             recording=_newest(self._recording) if self._recording is not None else None,
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
-            problem=self._store_problem or self._etcd_problem,
+            problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
         )
+
+    def _describe_slow_upload(self) -> str:
+        is_slow = self._upload_started_ms and self._now_ms() - self._upload_started_ms > SLOW_UPLOAD_SECONDS * 1000
+        return "The store has not accepted the last segment yet. Check its endpoint and its load." if is_slow else ""
 
     async def run(self) -> None:
         """Record until the task is canceled, and then store what has been received."""
@@ -266,10 +283,12 @@ class Recorder:
         """Store the segments in order, so that a crash leaves no gap. Raises `StoreError`."""
         while self._pending:
             segment, content = self._pending[0].segment, self._pending[0].content
+            self._upload_started_ms = self._now_ms()
             # An upload that seemed to fail may have succeeded. Repeating it writes the same content.
             with contextlib.suppress(ObjectLockedError):
                 await self._store.put(stored_name(self._task.schedule, segment.name), content)
             assert self._recording is not None
+            self._upload_started_ms = 0
             self._pending.popleft()
             self._recording = self._recording.with_spans([segment.span])
             self._recent_spans.append(segment.span)
@@ -295,6 +314,8 @@ class Recorder:
         print(error, flush=True)
         self._store_problem = str(error)
         await asyncio.sleep(STORE_RETRY_SECONDS)
+        with contextlib.suppress(StoreError):
+            self._store = self._connect()  # The credentials or the CA may have been rotated.
 
 
 def _newest(recording: Recording) -> Recording:
@@ -304,8 +325,15 @@ def _newest(recording: Recording) -> Recording:
     return replace(Recording().with_spans(spans), invalid=tuple(invalid))
 
 
+def open_with_current_credentials(credentials: MountedCredentials) -> BackupStore:
+    """Open the store that the environment names. Raises `StoreError`."""
+    credentials.load()
+    return open_store(os.environ)
+
+
 async def main() -> None:
     """Run the task in the environment, and serve its report."""
-    recorder = Recorder(TypeAdapter(RecorderTask).validate_json(os.environ[TASK_VARIABLE]), open_store(os.environ))
+    task = TypeAdapter(RecorderTask).validate_json(os.environ[TASK_VARIABLE])
+    recorder = Recorder(task, partial(open_with_current_credentials, MountedCredentials(Path(CREDENTIALS_PATH))))
     async with await serve_reports(recorder.report):
         await recorder.run()

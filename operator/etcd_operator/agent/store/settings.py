@@ -3,6 +3,7 @@
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
@@ -53,6 +54,24 @@ class BucketSettings:
         if not user:
             return self.proxy
         return self.proxy.replace("://", f"://{quote(user, safe='')}:{quote(password, safe='')}@")
+
+
+class MountedCredentials:
+    """The Secret of `credentialsRef` as a volume. The kubelet updates its files, but not a process's environment."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._loaded_names: set[str] = set()
+
+    def load(self) -> None:
+        """Copy the Secret's present keys to the environment, and remove those that it no longer has."""
+        for name in _CREDENTIAL_VARIABLES:
+            try:
+                os.environ[name] = (self._folder / name).read_text(errors="replace")
+                self._loaded_names.add(name)
+            except FileNotFoundError:
+                if name in self._loaded_names:
+                    os.environ.pop(name, None)
 
 
 def trim_credentials() -> None:

@@ -21,6 +21,7 @@ from etcd_operator.controllers.schedule.plan.recorder import (
     find_recording_problem,
     not_recording,
     plan_recorder,
+    stop_unwanted_recorder,
 )
 from etcd_operator.controllers.schedule.plan.replay_test import not_tested, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import (
@@ -102,13 +103,14 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
 
     async def sync(self, memory: ScheduleMemory, raw: Manifest) -> Result:
         observed = await self._observe(memory, self._kube, raw)
+        executor = ScheduleExecutor.of(self._context, memory, raw)
         try:
             timetable = validated_timetable(observed.schedule)
         except InvalidScheduleError as error:
             await self._update_status(memory.key, observed, build_invalid_status(observed, str(error)))
-            return Result()
+            await executor.execute(stop_unwanted_recorder(observed))
+            return _next_reconcile(observed, None)
         plan = plan_run(observed, timetable)
-        executor = ScheduleExecutor.of(self._context, memory, raw)
         try:
             await executor.execute(plan.steps)
         except RejectedError as rejected:

@@ -14,6 +14,7 @@ from etcd_operator.core.backup.store_access import (
     store_access,
     store_url,
     with_etcd_client,
+    with_mounted_credentials,
 )
 from etcd_operator.core.backup.store_pod import has_extra_containers, owned_metadata, store_container, store_pod_name
 from etcd_operator.core.continuous.protocol import RecorderTask
@@ -78,11 +79,13 @@ def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, 
         recipients=spec.encryption.recipients if spec.encryption else (),
         interval_seconds=spec.continuous.interval.total_seconds(),
     )
-    access = with_etcd_client(store_access(spec.store, schedule.metadata.name), spec.cluster_ref.name, has_tls=has_tls)
+    access = with_mounted_credentials(store_access(spec.store, schedule.metadata.name), spec.store)
+    access = with_etcd_client(access, spec.cluster_ref.name, has_tls=has_tls)
     access = replace(access, env=(*access.env, {"name": TASK_VARIABLE, "value": json.dumps(asdict(task))}))
     container = store_container(access, image, "recorder", "record")
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     container["readinessProbe"] = {"tcpSocket": {"port": PROGRESS_PORT}, "periodSeconds": 2}
+    container["livenessProbe"] = liveness_probe(PROGRESS_PORT)
     pod = helper_pod(
         Purpose.RECORDER,
         schedule.metadata.name,
@@ -116,6 +119,12 @@ def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, 
             "template": {"metadata": pod["metadata"], "spec": pod["spec"]},
         },
     }
+
+
+def liveness_probe(port: int) -> Manifest:
+    """Build a probe that waits for the report. A TCP probe would pass while the process is frozen."""
+    program = f"import socket; socket.create_connection(('127.0.0.1', {port})).recv(1)"
+    return {"exec": {"command": ["python3", "-S", "-c", program]}, "periodSeconds": 30, "timeoutSeconds": 10}
 
 
 def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, operator_namespace: str) -> Manifest | None:

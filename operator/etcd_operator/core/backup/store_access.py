@@ -12,6 +12,7 @@ from typing import Any
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.store import AzureStore, GCSStore, S3Store, SnapshotFile, Store, VolumeStore
 from etcd_operator.core.helper.protocol import (
+    CREDENTIALS_PATH,
     IDENTITY_VARIABLE,
     IMPORT_VARIABLE,
     NAME_VARIABLE,
@@ -27,7 +28,7 @@ from etcd_operator.core.kube.pod_template import container_patch
 from etcd_operator.core.problem import list_names
 
 _CREDENTIALS_VOLUME, _CA_VOLUME, _BACKUPS_VOLUME = "store-credentials", "store-ca", "backups"
-_CREDENTIALS_PATH, _CA_PATH, _BACKUPS_PATH = "/store/credentials", "/store/ca", "/backups"
+_CA_PATH, _BACKUPS_PATH = "/store/ca", "/backups"
 _IDENTITY_VOLUME, _IDENTITY_PATH = "backup-identity", "/backup-identity"
 ETCD_CLIENT_PATH = "/etcd-client"
 
@@ -77,6 +78,15 @@ def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -
     return replace(
         access, env=(*access.env, variable), mounts=(*access.mounts, *mounts), volumes=(*access.volumes, volume)
     )
+
+
+def with_mounted_credentials(access: StoreAccess, store: Store) -> StoreAccess:
+    """Mount the Secret of `credentialsRef`, so that a pod that keeps running can follow a rotation."""
+    reference = store.object_store.credentials_ref if store.object_store else None
+    if reference is None or store.gcs:  # The key for GCS is always a file.
+        return access
+    mounts, volumes = secret_files(_CREDENTIALS_VOLUME, CREDENTIALS_PATH, reference.name)
+    return replace(access, mounts=(*access.mounts, *mounts), volumes=(*access.volumes, *volumes))
 
 
 def with_etcd_client(access: StoreAccess, cluster: str, *, has_tls: bool) -> StoreAccess:
@@ -199,8 +209,8 @@ def _gcs(gcs: GCSStore) -> tuple[dict[str, Any], StoreAccess]:
     settings: dict[str, Any] = {"kind": "gcs", "bucket": gcs.bucket, "config": {}}
     if gcs.credentials_ref is None:
         return settings, StoreAccess(env=())
-    settings["config"] = {"service_account": f"{_CREDENTIALS_PATH}/credentials.json"}
-    mounts, volumes = secret_files(_CREDENTIALS_VOLUME, _CREDENTIALS_PATH, gcs.credentials_ref.name)
+    settings["config"] = {"service_account": f"{CREDENTIALS_PATH}/credentials.json"}
+    mounts, volumes = secret_files(_CREDENTIALS_VOLUME, CREDENTIALS_PATH, gcs.credentials_ref.name)
     secrets: dict[str, tuple[str, ...]] = {gcs.credentials_ref.name: ("credentials.json",)}
     return settings, StoreAccess(env=(), mounts=tuple(mounts), volumes=tuple(volumes), secrets=secrets)
 

@@ -22,6 +22,8 @@ STAGING_SUFFIX: Final = ".staging"
 #: kind-specific settings), and the name of the backup in that store.
 STORE_VARIABLE: Final = "BACKUP_STORE"
 NAME_VARIABLE: Final = "BACKUP_NAME"
+#: Where a pod has the files of the store's `credentialsRef`, if it needs them.
+CREDENTIALS_PATH: Final = "/store/credentials"
 #: The login for the store's proxy, as USER:PASSWORD. It has the name of its key in the user's Secret.
 PROXY_CREDENTIALS_VARIABLE: Final = "PROXY_CREDENTIALS"
 #: `ImportOptions` as JSON. If it is set, `NAME_VARIABLE` is the path of a snapshot file.

@@ -7,20 +7,21 @@ import pytest
 
 from etcd_operator.core.continuous.segments import Segment
 from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
+from etcd_operator.core.kube.names import PURPOSE_LABEL, ROTATE_CLIENT, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
+from support.encryption import RECIPIENT
 
 SCHEDULE, RESTORE = ("EtcdBackupSchedule", "a-auto"), ("EtcdRestore", "a-back")
 FROM_SCHEDULE, FROM_STORE = {"scheduleRef": {"name": "a-auto"}}, {"location": {"store": STORE}}
 
 
 @pytest.fixture(autouse=True)
-def cluster(world: Simulation) -> None:
-    world.user.create_cluster("a")
+def cluster(world: Simulation, request: pytest.FixtureRequest) -> None:
+    world.user.create_cluster("a", **getattr(request, "param", {}))
     world.applications.add("a")
     world.settle()
     world.user.fill("a", 100)
@@ -291,9 +292,23 @@ def test_volume_that_only_one_node_can_mount_is_refused(world: Simulation) -> No
 def test_old_recorder_and_old_bases_do_not_vouch_for_a_new_store(world: Simulation) -> None:
     record(world)
     world.user.edit(*SCHEDULE, store={"s3": None, "volume": {"claimName": "absent"}})
-    world.run(5)
-    assert world.recorders.pods()
+    world.step(1)
     assert windows(world) == []
+    world.run(5)
+    assert (windows(world), world.recorders.pods()) == ([], [])
+
+
+@pytest.mark.parametrize("obstacle", ["none", "new pods are rejected", "the recipient has a typo"])
+def test_no_segment_is_stored_in_plain_text_after_encryption_is_enabled(world: Simulation, obstacle: str) -> None:
+    record(world)
+    world.recorders.are_new_pods_rejected = obstacle == "new pods are rejected"
+    recipient = f"{RECIPIENT[:-4]}qqqq" if obstacle == "the recipient has a typo" else RECIPIENT
+    world.user.edit(*SCHEDULE, encryption={"recipients": [recipient]})
+    world.run(3)
+    earlier = set(world.bucket.segment_names())
+    world.run(10, seconds=10)
+    assert all(name.endswith(".age") for name in set(world.bucket.segment_names()) - earlier)
+    assert world.is_ready(*SCHEDULE) == (obstacle == "none")
 
 
 def test_network_policy_of_a_user_is_left_alone(world: Simulation) -> None:
@@ -315,3 +330,108 @@ def test_stuck_bootstrap_pauses_only_the_retention_of_its_source_and_is_named(wo
     is_paused = schedule == "a-auto"
     assert len(world.store.all("EtcdBackup")) == (3 if is_paused else 1)
     assert ("EtcdCluster a-copy" in world.status(*SCHEDULE)["message"]) == is_paused
+
+
+def test_recreated_schedule_continues_the_recording(world: Simulation) -> None:
+    record(world)
+    target, expected = pass_a_moment(world)
+    world.user.delete(*SCHEDULE)
+    world.settle()
+    assert not world.recorders.pods()
+    world.user.fill("a", 5)
+    world.user.apply_again(*SCHEDULE)
+    wait_until_recording(world)
+    assert windows(world)[0]["start"] <= target["time"] <= windows(world)[0]["end"]
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+def test_disabling_stops_the_recorder_and_keeps_what_it_stored(world: Simulation) -> None:
+    record(world)
+    target, expected = pass_a_moment(world)
+    world.user.edit(*SCHEDULE, continuous={"enabled": False})
+    world.settle()
+    (window,) = windows(world)
+    assert (world.is_ready(*SCHEDULE), world.recorders.pods()) == (True, [])
+    assert window["end"] <= timestamp(world.now)
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.parametrize("end", ["deletion", "timeout"])
+def test_replay_that_hangs_changes_nothing_and_releases_the_backups(world: Simulation, end: str) -> None:
+    record(world, keep_last=1)
+    target, _ = pass_a_moment(world)
+    expected = keys(world)
+    world.jobs.hang = True
+    world.user.restore("a-back", FROM_SCHEDULE, recoveryTarget=target, timeout="10m")
+    world.run(3)
+    assert "is replaying" in world.status(*RESTORE)["message"]
+    if end == "deletion":
+        world.user.delete(*RESTORE)
+    world.run(3, seconds=300)
+    assert world.phase(*RESTORE) == ("" if end == "deletion" else "Failed")
+    assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+    world.jobs.hang = False
+    world.wait_for_scheduled_backups(2)
+    world.settle()
+    assert (keys(world), len(world.store.all("EtcdBackup"))) == (expected, 1)
+
+
+def test_rollback_returns_the_later_writes_and_is_recorded(world: Simulation) -> None:
+    record(world)
+    target, _ = pass_a_moment(world)
+    expected = keys(world)
+    restore(world, target)
+    wait_until_recording(world)
+    world.user.edit(*RESTORE, rollback=True)
+    world.settle()
+    world.run(10, seconds=10)
+    wait_until_recording(world)
+    assert len({window["clusterID"] for window in windows(world)}) == 3
+    assert restore(world, {"latest": True}, name="a-again") == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.parametrize("cluster", [{"members": 3}], indirect=True)
+def test_quorum_recovery_starts_a_new_window(world: Simulation) -> None:
+    record(world)
+    target, expected = pass_a_moment(world)
+    for member in ("a-0", "a-2"):
+        world.faults.wipe(member)
+    world.run_until(lambda: world.status("EtcdCluster", "a").get("quorumLost"))
+    world.run(5, seconds=20)
+    assert not world.is_ready(*SCHEDULE)
+    assert "end" in windows(world)[-1]
+    world.user.recover("a", "a-1")
+    world.settle()
+    wait_until_recording(world)
+    old, new = windows(world)
+    assert old["clusterID"] != new["clusterID"] == world.status("EtcdCluster", "a")["clusterID"]
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.parametrize("cluster", [{"members": 3, "client_ca": "Managed"}], indirect=True)
+def test_ca_rotation_and_access_control_keep_the_recorder_and_its_window(world: Simulation) -> None:
+    record(world)
+    (window,), (pod,) = windows(world), world.recorders.pods()
+    world.user.annotate("EtcdCluster", "a", ROTATE_CLIENT)
+    world.user.edit("EtcdCluster", "a", accessControl={"enabled": True})
+    world.settle()
+    world.run(5, seconds=10)
+    world.settle()
+    assert world.is_ready("EtcdCluster", "a")
+    assert (windows(world), world.recorders.pods()) == ([window], [pod])
+
+
+def test_named_base_recovers_the_latest_point_of_its_own_cluster(world: Simulation) -> None:
+    record(world)
+    base = world.status(*SCHEDULE)["lastBackup"]["name"]
+    target, _ = pass_a_moment(world)
+    world.run(12)
+    expected = keys(world)
+    restore(world, target)
+    wait_until_recording(world)
+    assert restore(world, {"latest": True}, {"backupRef": {"name": base}}, name="a-again") == "Completed"
+    assert keys(world) == expected

@@ -103,6 +103,8 @@ class Recorders:
         self._pods_created = 0
         #: Whether the recorders are frozen.
         self.hang = False
+        #: Whether a quota or a policy blocks rollouts, so that the old pods stay.
+        self.are_new_pods_rejected = False
         #: By etcd cluster ID, the revision before which a watch cannot start.
         self.compacted: dict[int, int] = {}
 
@@ -141,6 +143,8 @@ class Recorders:
                 if pod["metadata"]["labels"] != labels:
                     self._store.delete("Pod", pod["metadata"]["name"])
             return
+        if self.are_new_pods_rejected:
+            return
         self._pods_created += 1
         address, (container,) = f"10.8.0.{self._pods_created}", template["spec"]["containers"]
         metadata = {**template["metadata"], "name": f"{name}-pod{self._pods_created}", "labels": labels}
@@ -149,7 +153,7 @@ class Recorders:
         status = {"phase": "Running", "podIP": address, "containerStatuses": states}
         self._store.create({"kind": "Pod", "metadata": metadata, "spec": template["spec"], "status": status})
         task = TypeAdapter(RecorderTask).validate_json(variable(container, TASK_VARIABLE))
-        self._running[address] = SteppedRecorder(task, self._bucket, lambda: self._store.now.timestamp())
+        self._running[address] = SteppedRecorder(task, lambda: self._bucket, lambda: self._store.now.timestamp())
 
 
 def variable(container: Manifest, name: str) -> str:

@@ -1,5 +1,6 @@
 """A pod that uses only a store gets no access that its author could not grant."""
 
+import json
 from collections.abc import Mapping
 
 import pytest
@@ -10,10 +11,12 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.controllers.restore.plan.latest import search_task
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
-from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun
+from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.steps import Create
 from support import restores, schedules
+from support.helpers import agent_error
 
 STORE = {"s3": {"bucket": "etcd"}}
 SIDECAR = {"spec": {"containers": [{"name": "extra", "image": "extra"}]}}
@@ -47,3 +50,17 @@ def test_search_ignores_fields_that_the_api_server_would_prune(field: str, conta
     raw["spec"]["newCluster"] = {"name": "b", "spec": {"helpers": {field: SIDECAR}}}
     task = search_task(EtcdRestore.model_validate(raw), Store.model_validate(STORE), None)
     assert len(task.build_pod("agent", {})["spec"]["containers"]) == containers
+
+
+@pytest.mark.parametrize(
+    ("code", "restarts", "is_replaced"),
+    [(ErrorCode.REPLAY_INTERRUPTED, 2, False), (ErrorCode.REPLAY_INTERRUPTED, 3, True), (ErrorCode.UNKNOWN, 3, False)],
+)
+def test_interrupted_replay_gets_a_new_pod_after_some_restarts(code: str, restarts: int, is_replaced: bool) -> None:
+    _, create = check({}).steps()
+    assert isinstance(create, Create)
+    failure = {"terminated": {"exitCode": 1, "message": json.dumps(agent_error("It failed.", code=code))}}
+    container = {"name": STORE_CONTAINER, "state": {"running": {}}, "lastState": failure, "restartCount": restarts}
+    status = {"phase": "Running", "containerStatuses": [container]}
+    pod = Pod({**create.manifest, "metadata": {**create.manifest["metadata"], "uid": "u"}, "status": status})
+    assert bool(check({}, pod).steps()) == is_replaced

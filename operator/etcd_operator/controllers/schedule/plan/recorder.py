@@ -6,6 +6,7 @@ from itertools import takewhile
 
 from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.resources import (
+    destination_digest,
     recorder_deployment,
     recorder_name,
     recorder_policy,
@@ -40,13 +41,11 @@ STEADY_POLL_SECONDS, STARTUP_POLL_SECONDS, BLOCKED_POLL_SECONDS = 20.0, 2.0, 10.
 
 def plan_recorder(observed: Observation) -> tuple[Step, ...]:
     """Create, update or delete the recorder. A foreign Deployment with its name is left alone."""
-    recorder, schedule = observed.recorder, observed.schedule
-    live, name = recorder.deployment, recorder_name(schedule)
-    delete_policy = Delete(kind="NetworkPolicy", name=recorder_policy_name(schedule), is_optional=True)
-    if _has_name_conflict(observed) or (live and live.is_terminating):
+    recorder, schedule, live = observed.recorder, observed.schedule, observed.recorder.deployment
+    if steps := stop_unwanted_recorder(observed):
+        return steps
+    if (live and live.is_terminating) or not should_record(observed):
         return ()
-    if not should_record(observed):
-        return (delete_policy, Delete(kind="Deployment", name=name, uid=live.uid)) if live else ()
     if observed.cluster_spec is None or _describe_obstacle(observed):
         return ()
     deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image)
@@ -57,7 +56,25 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
     if live and is_intact and live.annotations.get(SETTINGS_DIGEST) == settings:
         return ()
     deployment["metadata"]["annotations"][SETTINGS_DIGEST] = settings
-    return ApplyPolicy(manifest=policy) if policy else delete_policy, Apply(manifest=deployment)
+    return ApplyPolicy(manifest=policy) if policy else _delete_policy(observed), Apply(manifest=deployment)
+
+
+def stop_unwanted_recorder(observed: Observation) -> tuple[Step, ...]:
+    """Delete a recorder that should not run, or that has another store or other recipients.
+
+    A rollout would keep its pod until a new one is ready. That pod could store plain text indefinitely.
+    """
+    live = observed.recorder.deployment
+    if live is None or live.is_terminating or _has_name_conflict(observed):
+        return ()
+    has_destination = live.template.annotations.get(SETTINGS_DIGEST) == destination_digest(observed.schedule)
+    if should_record(observed) and has_destination:
+        return ()
+    return _delete_policy(observed), Delete(kind="Deployment", name=live.name, uid=live.uid)
+
+
+def _delete_policy(observed: Observation) -> Step:
+    return Delete(kind="NetworkPolicy", name=recorder_policy_name(observed.schedule), is_optional=True)
 
 
 def _has_name_conflict(observed: Observation) -> bool:
