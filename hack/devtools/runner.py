@@ -65,7 +65,7 @@ EXAMPLES = """examples:
   hack/test                       the default tier
   hack/test all                   also the slow tests and every crash point
   hack/test all --resume          only the tests that failed or did not run last time
-  hack/test platforms             other versions, networks, control planes and controllers
+  hack/test platforms             other versions, networks and controllers, and long variants
   hack/test all --minutes 50      a part of a tier; continue it with --resume
   hack/test all restore           one area, in all layers
   hack/test all model tls         one area in one layer

@@ -107,6 +107,7 @@ def wait_until_rotation_due(certificate: bytes) -> None:
     threading.Event().wait((due - datetime.now(UTC)).total_seconds() - 10)
 
 
+@pytest.mark.platform
 def test_expiring_cas_are_rotated_under_load(etcd: Etcd) -> None:
     etcd.create(tls={"caDuration": "10m", "caRenewBefore": "9m", "client": {"rotationGracePeriod": "5s"}})
     etcd.put("kept", "yes")

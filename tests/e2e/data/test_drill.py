@@ -185,7 +185,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
     wait_for_controllers(hosted, "recovered")
 
 
-@pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
+@pytest.mark.parametrize("endpoints", ["Proxy", pytest.param("Members", marks=pytest.mark.platform)])
 def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
     binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
     binding.apply(endpoints=endpoints)

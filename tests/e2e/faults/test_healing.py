@@ -72,7 +72,7 @@ NodeFault = Callable[[LocalCluster, str], None]
 
 @pytest.mark.parametrize(
     "damage",
-    [LocalCluster.stop_node, LocalCluster.partition],
+    [pytest.param(LocalCluster.stop_node, marks=pytest.mark.platform), LocalCluster.partition],
     ids=["stopped", "partitioned"],
 )
 def test_member_on_unreachable_node_is_replaced_on_another_node(
