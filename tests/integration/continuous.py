@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import json
 import random
+import shutil
+import signal
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable
@@ -78,6 +80,9 @@ class Lab:
         puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value, lease=lease)) for key in keys]
         return int((await self._call(rpc.KVStub, "Txn", rpc.TxnRequest(success=puts))).header.revision)
 
+    async def transact(self, *operations: Any) -> None:
+        await self._call(rpc.KVStub, "Txn", rpc.TxnRequest(success=operations))
+
     async def delete(self, prefix: bytes) -> None:
         await self._call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=prefix, range_end=prefix + b"\xff"))
 
@@ -106,6 +111,21 @@ class Lab:
         response = await self._call(rpc.KVStub, "Range", request, endpoint)
         pairs = [(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease) for kv in response.kvs]
         return revision or response.header.revision, pairs
+
+    # --- Its volume
+
+    async def save_volume(self) -> None:
+        await self._copy_volume(self.etcd.members["m0"].folder / "i1", self.folder / "volume-snapshot")
+
+    async def roll_back_volume(self) -> None:
+        await self._copy_volume(self.folder / "volume-snapshot", self.etcd.members["m0"].folder / "i1")
+
+    async def _copy_volume(self, source: Path, destination: Path) -> None:
+        await self.etcd.members["m0"].stop(signal.SIGTERM)
+        shutil.rmtree(destination, ignore_errors=True)
+        shutil.copytree(source, destination)
+        await self.etcd.members["m0"].start()
+        await self.etcd.wait_until_healthy()
 
     # --- The schedule's pods
 

@@ -36,7 +36,8 @@ from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.continuous.replay_pod import ReplayPod, ReplaySource, recovery_run
 from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.etcd.model import Endpoint, KeyValue
-from etcd_operator.core.kube.names import CLIENT_OF
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.kube.names import PURPOSE_LABEL
 from etcd_operator.core.kube.views import Pod
 from localcluster import versions
 from localcluster.build.artifacts import ensure_etcd_programs
@@ -81,11 +82,16 @@ def measure(cluster: kube.Cluster, *, targets: int) -> Report:
     sequential_rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS / 2, clients=1))) / (LOAD_SECONDS / 2)
     rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS))) / LOAD_SECONDS
     with tempfile.TemporaryDirectory() as folder, s3_store(cluster, Path(folder) / "s3") as (server, store):
-        base_revision = _start_recording(cluster, store)
+        base, base_revision = _start_recording(cluster, store)
         mixed = asyncio.run(_write_mixed(endpoint))
         acknowledged = asyncio.run(_put_for(endpoint, LOAD_SECONDS))
         _wait_for_segment(server, max(acknowledged))
-        replays = _Replays(cluster, EtcdCluster.model_validate(source), Store.model_validate(store), server)
+        replays = _Replays(
+            cluster,
+            EtcdCluster.model_validate(source),
+            ReplaySource(store=Store.model_validate(store), base=base),
+            server,
+        )
         _, replay_seconds = replays.run(max(acknowledged))
         mismatches = sum(
             _read_backup(server, replays.run(revision)[0]) != asyncio.run(_read_all(endpoint, revision))
@@ -147,14 +153,14 @@ async def _write_mixed(endpoint: Endpoint) -> range:
     return range(revisions[0], revisions[-1] + 1)
 
 
-def _start_recording(cluster: kube.Cluster, store: kube.Manifest) -> int:
-    """Return the revision of the first base."""
+def _start_recording(cluster: kube.Cluster, store: kube.Manifest) -> tuple[str, int]:
+    """Return the name and the revision of the first base."""
     spec = {"clusterRef": {"name": NAME}, "schedule": "@yearly", "store": store, "continuous": {"enabled": True}}
     head = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule"}
     cluster.apply({**head, "metadata": {"name": NAME}, "spec": spec}, namespace=NAMESPACE)
     cluster.kubectl("wait", "-n", NAMESPACE, f"etcdbackupschedule/{NAME}", "--for=condition=Ready", "--timeout=2m")
     (backup,) = cluster.list("etcdbackups", NAMESPACE)
-    return int(backup["status"]["revision"])
+    return backup["metadata"]["name"], int(backup["status"]["revision"])
 
 
 def _stored_revision(server: S3Server) -> int:
@@ -175,15 +181,13 @@ class _Replays:
 
     cluster: kube.Cluster
     source: EtcdCluster
-    store: Store
+    origin: ReplaySource
     server: S3Server
 
     def run(self, revision: int) -> tuple[str, float]:
         """Return the name of the result, and the seconds that the last container took."""
         spec, name = self.source.spec, f"replay-{revision}"
-        task = recovery_run(
-            self.source, ReplaySource(store=self.store), RecoveryTarget(revision=revision), None, spec, spec.version
-        ).task
+        task = recovery_run(self.source, self.origin, RecoveryTarget(revision=revision), None, spec, spec.version).task
         assert isinstance(task, ReplayPod)
         assert self.source.status.agent is not None
         pod = task.build_pod(self.source.status.agent.image, {})
@@ -252,7 +256,9 @@ def _measure_disaster(cluster: kube.Cluster, endpoint: Endpoint, server: S3Serve
         acknowledged = load.result()
     for plural, name in (("etcdbackupschedules", NAME), ("etcdclusters", NAME)):
         cluster.delete(plural, NAMESPACE, name)
-    cluster.wait_for(lambda pods: not pods, "pods", NAMESPACE, labels=f"{CLIENT_OF}={NAME}", what="no recorder")
+    cluster.wait_for(
+        lambda pods: not pods, "pods", NAMESPACE, labels=f"{PURPOSE_LABEL}={Purpose.RECORDER}", what="no recorder"
+    )
     server.start()
     spec = {"newCluster": {"name": "recovered", "spec": {"members": 1}}, "recoveryTarget": {"latest": True}}
     head = {"apiVersion": API_VERSION, "kind": "EtcdRestore", "metadata": {"name": NAME}}

@@ -116,6 +116,11 @@ class EtcdBackupScheduleSpec(ApiModel):
     """
 
     @property
+    def recipients(self) -> tuple[str, ...]:
+        """The public keys that new backups are encrypted for."""
+        return self.encryption.recipients if self.encryption else ()
+
+    @property
     def helpers(self) -> HelperSpec:
         """The schedule's own settings for its pods."""
         return HelperSpec(resources=self.resources, pod_template=self.pod_template)

@@ -1,10 +1,10 @@
 """`kubectl etcd restore --to`."""
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.continuous import RecoveryTarget
+from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.conditions import as_json
@@ -39,22 +39,30 @@ def restore_to_target(
     cluster = get_restorable_cluster(kubectl, name)
     check_no_unfinished_restore(kubectl, name)
     spec: Manifest = {"recoveryTarget": as_json(target), "safetySnapshot": safety_snapshot}
-    effects = consequences.of_point_in_time(target, datetime.now(UTC), safety_snapshot=safety_snapshot)
-    encryption = None
+    encryption, warnings = None, []
+    windows: Sequence[RecoveryWindow] = ()
     if file:
-        spec["from"] = _store_source(kubectl, cluster, file, base, target)
+        store = read_store(file)
+        catalog = read_catalog(kubectl, store, cluster, cluster.status.agent or find_agent(kubectl), verify=False)
+        windows = [window for own_windows in catalog.windows.values() for window in own_windows]
+        check_target(target, windows, datetime.now(UTC))
+        spec["from"] = {"location": {"store": as_json(store), **({"name": base} if base else {})}}
     elif base:
         spec["from"] = {"backupRef": {"name": base}}
     else:
         schedule = _find_schedule(kubectl, name, schedule_name)
-        check_target(target, schedule.status.recovery_windows or (), datetime.now(UTC), may_be_longer=True)
+        windows = schedule.status.recovery_windows or ()
+        check_target(target, windows, datetime.now(UTC), may_be_longer=True)
         spec["from"] = {"scheduleRef": {"name": schedule.metadata.name}}
         encryption = schedule.spec.encryption
         if schedule.spec.cluster_ref.name != name:
-            effects.append(f"Warning: The schedule is that of another EtcdCluster, {schedule.spec.cluster_ref.name}.")
+            warnings.append(f"Warning: The schedule is that of another EtcdCluster, {schedule.spec.cluster_ref.name}.")
     if encryption or identity_secret:
         spec["decryption"] = {"identityRef": identity_reference(encryption, identity_secret)}
-    changes.confirm(kubectl, cluster, effects, options)
+    effects = consequences.of_point_in_time(
+        target, () if base else windows, datetime.now(UTC), safety_snapshot=safety_snapshot
+    )
+    changes.confirm(kubectl, cluster, [*effects, *warnings], options)
     manifest = request_manifest("EtcdRestore", restore_name, name, spec | restore_timeout(options.timeout_seconds))
     result = changes.create(kubectl, manifest, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
@@ -64,12 +72,3 @@ def _find_schedule(kubectl: Kubectl, cluster: str, name: str | None) -> EtcdBack
     if name:
         return objects.get(kubectl, EtcdBackupSchedule, name)
     return choose_schedule(objects.list_for(kubectl, EtcdBackupSchedule, cluster), cluster)
-
-
-def _store_source(
-    kubectl: Kubectl, cluster: EtcdCluster, file: Path, base: str | None, target: RecoveryTarget
-) -> Manifest:
-    store = read_store(file)
-    windows = read_catalog(kubectl, store, cluster, cluster.status.agent or find_agent(kubectl), verify=False).windows
-    check_target(target, [window for own_windows in windows.values() for window in own_windows], datetime.now(UTC))
-    return {"location": {"store": as_json(store), **({"name": base} if base else {})}}

@@ -1,6 +1,6 @@
 """Describes the effects of destructive commands. Each function returns the lines that the user confirms."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from pathlib import PurePath
 
@@ -8,7 +8,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
-from etcd_operator.api.continuous import RecoveryTarget
+from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
@@ -67,12 +67,20 @@ def of_stored_restore(
     return lines
 
 
-def of_point_in_time(target: RecoveryTarget, now: datetime, *, safety_snapshot: bool) -> list[str]:
-    loss = "Writes that were not recorded are lost."
+def of_point_in_time(
+    target: RecoveryTarget, windows: Sequence[RecoveryWindow], now: datetime, *, safety_snapshot: bool
+) -> list[str]:
+    """`windows` is empty if the recovery windows are unknown."""
+    loss = "Warning: All writes after the end of the recording are lost. To see it, run kubectl etcd backups."
     if target.time:
         loss = f"All writes after {moment(target.time, now)} are lost."
     elif target.revision:
         loss = f"All writes after revision {target.revision} are lost."
+    elif windows:
+        end = max(window.end or now for window in windows)
+        loss = f"Warning: The recording ends at {moment(end, now)}. All later writes are lost."
+        if end == now:
+            loss = "The writes that the recorder has not stored when the replay starts are lost."
     return [
         "All data is replaced with a backup and the revisions that were recorded after it.",
         loss,

@@ -76,6 +76,8 @@ def check_target(
         return
     nearest = " or ".join(f"--to {timestamp(point)}" for point in (earlier, later) if point)
     advice = f"The nearest recoverable time is {nearest}." if nearest else "There is no recovery window."
+    if may_be_longer and not earlier:
+        advice += " If the store has earlier backups without an EtcdBackup, pass --store."
     raise CommandError(f"{timestamp(time)} cannot be recovered. {advice}")
 
 

@@ -11,7 +11,9 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
+import pyrage
 import pytest
+from aetcd import rpc
 
 from devtools.s3_server import S3Server
 from etcd_operator.agent.common.errors import AgentError
@@ -20,11 +22,15 @@ from etcd_operator.agent.continuous.catalog import print_catalog
 from etcd_operator.agent.continuous.listing import read_recording
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
+from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
@@ -187,8 +193,9 @@ async def test_unusable_segment_is_never_skipped(lab: Lab, fault: str) -> None:
     path = next(lab.segment_folder.glob(f"*.{revisions[1]:019d}-{revisions[1]:019d}.*"))
     path.unlink() if fault == "deleted" else path.write_bytes(path.read_bytes()[:-1])
     code = ErrorCode.TARGET_NOT_RECOVERABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
-    for target in (Target(), Target(revision=revisions[2])):
-        assert f"point is revision {revisions[0]}." in await refusal(lab, target, code)
+    # The first replay marks a damaged segment, so that it becomes a known gap.
+    for target, error in ((Target(), code), (Target(revision=revisions[2]), ErrorCode.TARGET_NOT_RECOVERABLE)):
+        assert f"point is revision {revisions[0]}." in await refusal(lab, target, error)
     assert await lab.recover(Target(revision=revisions[0])) == await lab.contents(revisions[0])
 
 
@@ -379,3 +386,104 @@ async def test_compaction_at_the_first_revision_passes_the_test(lab: Lab) -> Non
         second = await lab.back_up()
         await lab.wait_until_stored()
     await lab.test_segments(first, second)
+
+
+async def record_abandoned_history(lab: Lab) -> None:
+    """Record three revisions that a rollback of the volume will discard."""
+    await lab.put(b"common")
+    await lab.save_volume()
+    await lab.back_up()
+    for number in range(3):
+        await lab.wait_until_stored(await lab.put(b"abandoned-%d" % number))
+
+
+@pytest.mark.parametrize("has_new_base", [False, True])
+async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab, has_new_base: bool) -> None:
+    async with lab.recording():
+        await record_abandoned_history(lab)
+    await lab.roll_back_volume()
+    for number in range(5):
+        await lab.put(b"new-%d" % number)
+        if has_new_base and number == 0:
+            await asyncio.sleep(1.1)
+            await lab.back_up()
+    async with lab.recording():
+        await lab.wait_until_stored()
+    assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
+
+
+async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def is_unreachable(_: object) -> tuple[int, int]:
+        raise EtcdError(ErrorKind.UNAVAILABLE, "no route")
+
+    async with lab.recording():
+        await record_abandoned_history(lab)
+        recorded = await lab.wait_until_stored()
+        with monkeypatch.context() as patches:
+            patches.setattr(HistoryReader, "head", is_unreachable)
+            await lab.roll_back_volume()
+            for number in range(5):
+                await lab.put(b"new-%d" % number)
+        await lab.wait_until_stored()
+    recording = await read_recording(lab.store, SCHEDULE)
+    assert recording.reach(recording.spans[0].timeline, 1) == recorded
+
+
+def nested(operation: rpc.RequestOp) -> rpc.RequestOp:
+    return rpc.RequestOp(request_txn=rpc.TxnRequest(success=[operation]))
+
+
+async def test_revision_that_changes_a_key_twice_is_a_gap(lab: Lab) -> None:
+    put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"key"))
+    delete = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"key"))
+    async with lab.recording():
+        await lab.back_up()
+        before = await lab.wait_until_stored(await lab.put(b"before"))
+        await lab.transact(nested(put), nested(delete))
+        await lab.wait_until_stored()
+        assert f"point is revision {before}" in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
+        await asyncio.sleep(1.1)
+        await lab.back_up()
+        last = await lab.wait_until_stored(await lab.put(b"after"))
+    assert await lab.recover(Target()) == await lab.contents(last)
+
+
+async def result_manifest(lab: Lab) -> BackupManifest:
+    (name,) = (name for name in await lab.store.list() if name.startswith("result") and name.endswith(".json"))
+    return await restorable_manifest(lab.store, name.removesuffix(".json"))
+
+
+async def test_result_is_not_encrypted_for_a_retired_key(lab: Lab) -> None:
+    retired = pyrage.x25519.Identity.generate()
+    await lab.back_up()
+    for recipient in (str(retired.to_public()), RECIPIENT):
+        async with lab.recording(recipients=(recipient,)):
+            await lab.wait_until_stored(await lab.put(b"key"))
+    lab.mount_identity(f"{retired}\n{IDENTITY}")
+    await lab.recover(Target())
+    assert (await result_manifest(lab)).recipients == (RECIPIENT,)
+
+
+async def test_time_of_a_result_never_follows_a_write_that_it_lacks(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.back_up()
+    revision = await lab.put(b"early")
+    await lab.put(b"later")
+    written_at = timestamp(datetime.now(UTC))
+    await asyncio.sleep(1.1)
+    async with lab.recording():
+        await lab.wait_until_stored()
+    await lab.recover(Target(revision=revision))
+    assert (await result_manifest(lab)).started_at <= written_at
+
+
+async def test_latest_point_ignores_the_backup_of_a_stale_member(lab: Lab) -> None:
+    stale = await lab.back_up()
+    await lab.put(b"not recorded")
+    async with lab.recording():
+        await lab.back_up()
+        last = await lab.wait_until_stored(await lab.put(b"last"))
+    later = timestamp(datetime.now(UTC) + timedelta(seconds=2))
+    without_quorum = replace(stale, started_at=later, completed_at=later, confirmed=False)
+    await lab.store.put(f"{stale.name}.json", without_quorum.to_json().encode())
+    assert await lab.recover(Target()) == await lab.contents(last)

@@ -7,6 +7,7 @@ import pytest
 from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
 from kubectl_etcd import terminal
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.consequences import of_point_in_time
 from kubectl_etcd.model.recovery_windows import check_target, parse_target, windows_view
 
 NOW = datetime(2026, 1, 31, 14, 0, tzinfo=UTC)
@@ -54,3 +55,10 @@ def test_short_gap_is_visible_in_the_timeline() -> None:
     assert bar == f"5h ago {'█' * 47}░{'█' * 12} now"
     assert gap.split()[:4] == ["Gap", "2026-01-31T12:57:40Z", "2026-01-31T12:58:00Z", "20s"]
     assert (first.split()[0], second.split()[2]) == ("Recoverable", "now")
+
+
+@pytest.mark.parametrize(
+    ("count", "words"), [(0, "end of the recording"), (1, "ends at 2026-01-31 12:57:40"), (2, "has not stored")]
+)
+def test_prompt_for_the_latest_point_says_where_the_recording_ends(count: int, words: str) -> None:
+    assert words in of_point_in_time(RecoveryTarget(latest=True), WINDOWS[:count], NOW, safety_snapshot=True)[1]

@@ -23,8 +23,8 @@ else:
 
 #: Starts every segment. Another format needs another value.
 _MAGIC: Final = b"etcd-segment-1\n"
-#: The revision, its arrival in Unix milliseconds, the number of leases, and the length of the events.
-_RECORD_HEADER: Final = struct.Struct(">qqII")
+#: The revision, its arrival in Unix milliseconds, its two fingerprints, and the lengths of the leases and the events.
+_RECORD_HEADER: Final = struct.Struct(">qqIIII")
 #: A lease's ID and its granted TTL in seconds.
 _LEASE: Final = struct.Struct(">qq")
 
@@ -50,7 +50,9 @@ class SegmentEncoder:
 
     def add(self, record: Record) -> None:
         change = record.change
-        header = _RECORD_HEADER.pack(change.revision, record.arrived_ms, len(record.lease_ttls), len(change.events))
+        fingerprints = (change.fingerprint, change.previous_fingerprint)
+        lengths = (len(record.lease_ttls), len(change.events))
+        header = _RECORD_HEADER.pack(change.revision, record.arrived_ms, *fingerprints, *lengths)
         leases = (_LEASE.pack(*lease) for lease in record.lease_ttls.items())
         if compressed := self._compressor.compress(b"".join((header, *leases, change.events))):
             self._parts.append(compressed)
@@ -94,6 +96,15 @@ def decrypt(segment: Segment, content: bytes, identities: Sequence[Any]) -> byte
         raise AgentError(ErrorCode.DECRYPTION_KEY_MISSING, message, retryable=False) from None
 
 
+def can_decrypt(content: bytes, identity: Any) -> bool:
+    """Whether the private key is among the recipients of an encrypted segment."""
+    try:
+        pyrage.decrypt(content, [identity])
+    except pyrage.DecryptError:
+        return False
+    return True
+
+
 def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
     """Yield each revision of the span. Raises `DamagedError` if the content has others."""
     try:
@@ -101,12 +112,19 @@ def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
             if file.read(len(_MAGIC)) != _MAGIC:
                 raise DamagedError("It has a format that this release cannot read.")
             for expected in range(span.first_revision, span.last_revision + 1):
-                revision, arrived_ms, lease_count, length = _RECORD_HEADER.unpack(file.read(_RECORD_HEADER.size))
+                header = _RECORD_HEADER.unpack(file.read(_RECORD_HEADER.size))
+                revision, arrived_ms, fingerprint, previous_fingerprint, lease_count, length = header
                 lease_ttls = dict(_LEASE.iter_unpack(file.read(lease_count * _LEASE.size)))
                 events = file.read(length)
                 if revision != expected or len(events) != length:
                     raise DamagedError(f"It lacks revision {expected}.")
-                change = Change(revision=revision, events=events, lease_ids=tuple(lease_ttls))
+                change = Change(
+                    revision=revision,
+                    events=events,
+                    lease_ids=tuple(lease_ttls),
+                    fingerprint=fingerprint,
+                    previous_fingerprint=previous_fingerprint,
+                )
                 yield Record(change=change, arrived_ms=arrived_ms, lease_ttls=lease_ttls)
     except (zstd.ZstdError, EOFError, struct.error):
         raise DamagedError("It cannot be decoded.") from None

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
+from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Segment, Span
 
@@ -37,6 +38,7 @@ class Cutter:
     ) -> None:
         self.timeline = timeline
         self.last_revision = last_revision
+        self._last_fingerprint: int | None = None
         #: The last time at which the recorder had all acknowledged writes, or 0.
         self._confirmed_ms = 0
         self._confirmed_revision = last_revision
@@ -68,11 +70,17 @@ class Cutter:
             until_ms=self._clean_ms,
         )
 
+    def is_next(self, change: Change) -> bool:
+        """Whether the change continues the history that has been added."""
+        has_same_history = self._last_fingerprint in (None, change.previous_fingerprint)
+        return has_same_history and change.revision == self.last_revision + 1
+
     def add(self, record: Record) -> None:
         """Append the next revision."""
-        assert record.change.revision == self.last_revision + 1
+        assert self.is_next(record.change)
         self._encoder.add(record)
         self.last_revision += 1
+        self._last_fingerprint = record.change.fingerprint
         now_ms = record.arrived_ms
         is_on_time = now_ms - self._confirmed_ms <= MAX_DELAY_MS
         is_full = self._encoder.size_bytes >= MAX_SEGMENT_BYTES

@@ -11,24 +11,25 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.backup.catalog import read_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
-from etcd_operator.agent.continuous.codec import decrypt, read_records
+from etcd_operator.agent.continuous.codec import can_decrypt, decrypt, read_records
 from etcd_operator.agent.continuous.listing import read_recording, read_segment, scan_segments, stored_name
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.encryption import mounted_identities
-from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, translate_store_errors
+from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError, translate_store_errors
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.catalog import StoredBackup, select_latest
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import lineage
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
 from etcd_operator.core.continuous.segments import (
@@ -61,6 +62,7 @@ class ReplayPlan:
         base_revision: The true revision of the base's snapshot.
         revision, time: The point to reach.
         segments: The names of the files with the revisions in between, in order. They can overlap.
+        recipients: The public keys to encrypt the result for.
     """
 
     base: BackupManifest
@@ -68,6 +70,22 @@ class ReplayPlan:
     revision: int
     time: datetime
     segments: tuple[str, ...]
+    recipients: tuple[str, ...]
+
+
+class Position(NamedTuple):
+    """A revision and its fingerprint. See `Change`."""
+
+    revision: int
+    fingerprint: int
+
+
+class _Entry(NamedTuple):
+    """A `Record` without its events."""
+
+    arrived_ms: int
+    fingerprint: int
+    previous_fingerprint: int
 
 
 async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
@@ -82,7 +100,8 @@ async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
         raise AgentError(ErrorCode.INVALID_ARGUMENT, message, retryable=False)
     check_node_space(folder, manifest.snapshot_bytes)
     await fetch(store, base.name, folder / SCRATCH_SNAPSHOT)
-    base_revision = await asyncio.to_thread(read_revision, folder / SCRATCH_SNAPSHOT)
+    start = await asyncio.to_thread(read_position, folder / SCRATCH_SNAPSHOT)
+    base_revision = start.revision
     reach = recording.reach(base.timeline, base.revision)
     segments = _SegmentFiles(store, parse_schedule_name(base.name), folder)
     await segments.list(base.timeline, base.revision)
@@ -94,22 +113,25 @@ async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
         )
         raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
     revision = max(wanted, base_revision)
-    names, arrived_at = await segments.download(base_revision, revision)
+    names, arrived_at = await segments.download(start, revision)
     plan = ReplayPlan(
         base=manifest,
         base_revision=base_revision,
         revision=revision,
         time=target.time or arrived_at or parse_timestamp(manifest.started_at),
         segments=tuple(names),
+        recipients=await segments.choose_recipients(names, manifest),
     )
     write_identity(folder / SCRATCH_TLS)
     (folder / PLAN_FILE).write_bytes(TypeAdapter(ReplayPlan).dump_json(plan))
 
 
-def read_revision(snapshot: Path) -> int:
-    """Return the revision at which etcd starts. Asking etcd would be too late, because it may expire a lease first."""
+def read_position(snapshot: Path) -> Position:
+    """Return where etcd starts. Asking etcd would be too late, because it may expire a lease first."""
     with snapshot.open("rb") as file:
-        return max(read_settings(file).compacted_revision, read_contents(file).stored_revision, 1)
+        compacted_revision, contents = read_settings(file).compacted_revision, read_contents(file)
+    revision = max(compacted_revision, contents.stored_revision, 1)
+    return Position(revision, contents.fingerprint if revision == contents.stored_revision else 0)
 
 
 async def _choose(task: ReplayTask, target: Target, store: BackupStore) -> tuple[BackupManifest, Recording]:
@@ -117,14 +139,21 @@ async def _choose(task: ReplayTask, target: Target, store: BackupStore) -> tuple
     schedule = task.schedule or parse_schedule_name(task.base) or await _find_schedule(catalog, store)
     backups = [backup for backup in catalog if parse_schedule_name(backup.name) == schedule]
     manifests = {backup.name: backup.manifest for backup in backups if backup.manifest and not backup.problem}
-    if target == Target() and not task.base and isinstance(latest := select_latest(backups), Failed):
-        raise AgentError(ErrorCode(latest.code), latest.message, retryable=False)
+    is_latest = target == Target()
+    if is_latest and not task.base:
+        # As in the schedule, an accepted backup supersedes all earlier ones.
+        start = max((index for index, backup in enumerate(backups) if backup.name in task.accepted), default=0)
+        backups = backups[start:]
+        if isinstance(latest := select_latest(backups), Failed):
+            raise AgentError(ErrorCode(latest.code), latest.message, retryable=False)
+        manifests = {latest.name: latest}
     bases = [Base.of(manifest) for manifest in manifests.values()]
     while True:
         recording = _relevant_part(await read_recording(store, schedule), task, bases)
         choice = choose_base(target, bases, recording)
         if isinstance(choice, Base):
-            if target == Target():
+            if is_latest:
+                _check_no_unrelated_writes(manifests[choice.name], backups, recording)
                 _check_no_later_backup(manifests[choice.name], catalog, recording)
             return manifests[choice.name], recording
         if not _may_be_recorded_soon(target, recording):
@@ -134,10 +163,23 @@ async def _choose(task: ReplayTask, target: Target, store: BackupStore) -> tuple
 
 def _relevant_part(recording: Recording, task: ReplayTask, bases: Sequence[Base]) -> Recording:
     """Omit the timelines that the user has ruled out by naming a base, or a schedule in one namespace."""
+    if task.expected:  # A repeated test must not fail on the marker that its first attempt has written.
+        recording = replace(recording, invalid=())
     if task.base:
         return replace(recording, spans=tuple(recording.of_timeline(bases[0].timeline)))
     prefix = timeline_of(task.cluster.partition("/")[0], "") if task.cluster else ""
     return replace(recording, spans=tuple(span for span in recording.spans if span.timeline.startswith(prefix)))
+
+
+def _check_no_unrelated_writes(chosen: BackupManifest, backups: Sequence[StoredBackup], recording: Recording) -> None:
+    """Raise `AgentError` if segments have the only data of another cluster. `select_latest` sees only its backups."""
+    related_ids = lineage(chosen.cluster_id, chosen.history)
+    for other in (backup.manifest for backup in backups if backup.manifest):
+        base = Base.of(other)
+        has_writes = recording.reach(base.timeline, base.revision) > base.latest_revision
+        if other.keys == 0 and has_writes and other.cluster_id not in related_ids:
+            message = f"Backup {chosen.name} is unrelated to the writes that were recorded after backup {other.name}."
+            raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
 
 
 def _check_no_later_backup(chosen: BackupManifest, catalog: Sequence[StoredBackup], recording: Recording) -> None:
@@ -191,7 +233,7 @@ async def _find_schedule(backups: Sequence[StoredBackup], store: BackupStore) ->
         message = "The store has no segments. Check its prefix or path, and that a schedule had spec.continuous."
         raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
     if len(recorded) > 1:
-        message = f"The store has segments of the schedules {list_names(recorded)}. Name the backup to start from."
+        message = f"The store has segments of the schedules {list_names(recorded)}."
         raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
     return recorded[0]
 
@@ -205,6 +247,7 @@ class _SegmentFiles:
         self._folder = folder
         self._identities, _ = mounted_identities(os.environ)
         self._segments: list[Segment] = []
+        self._damaged: list[Span] = []
 
     async def list(self, timeline: str, revision: int) -> None:
         async for page in scan_segments(self._store, self._schedule, timeline):
@@ -217,55 +260,85 @@ class _SegmentFiles:
         for segment in self._segments:
             span = segment.span
             if span.since_ms <= time_ms <= span.until_ms and span.first_revision <= reach + 1:
-                if isinstance(arrivals := await self._read(segment), str):
-                    problem, nearest = arrivals, span.first_revision - 1
-                elif (revision := span.first_revision - 1 + sum(ms <= time_ms for ms in arrivals)) <= reach:
+                if isinstance(entries := await self._read(segment), str):
+                    problem, nearest = entries, span.first_revision - 1
+                    continue
+                revision = span.first_revision - 1 + sum(entry.arrived_ms <= time_ms for entry in entries)
+                if revision <= reach:
                     return revision
-        raise _unrecoverable(problem, nearest)
+        raise await self._give_up(problem, nearest)
 
-    async def download(self, after: int, until: int) -> tuple[Sequence[str], datetime | None]:
-        """Return the files with the revisions in (after, until], and when the last one arrived. Raises `AgentError`."""
-        needed = [item for item in self._segments if _has_revisions_in(item.span, after, until)]
-        names, reached, arrived_at, problem = [], after, None, ""
-        for start in range(0, len(needed), MAX_CONCURRENT_DOWNLOADS):
-            batch = needed[start : start + MAX_CONCURRENT_DOWNLOADS]
-            for segment, arrivals in zip(batch, await asyncio.gather(*map(self._read, batch)), strict=True):
-                span = segment.span
-                if not span.first_revision - 1 <= reached < min(span.last_revision, until):
+    async def download(self, start: Position, until: int) -> tuple[Sequence[str], datetime | None]:
+        """Return the files with the revisions after `start`, and the last known time of one. Raises `AgentError`."""
+        needed = [item for item in self._segments if _has_revisions_in(item.span, start.revision, until)]
+        names, reached, arrived_at, problem = [], start, None, ""
+        for offset in range(0, len(needed), MAX_CONCURRENT_DOWNLOADS):
+            batch = needed[offset : offset + MAX_CONCURRENT_DOWNLOADS]
+            for segment, entries in zip(batch, await asyncio.gather(*map(self._read, batch)), strict=True):
+                span, end = segment.span, min(segment.span.last_revision, until)
+                if not span.first_revision - 1 <= reached.revision < end:
                     continue
-                if isinstance(arrivals, str):
-                    problem = arrivals
-                    continue
-                names.append(segment.name)
-                reached, problem = min(span.last_revision, until), ""
-                arrived_at = from_milliseconds(arrivals[reached - span.first_revision])
-        if reached < until:
-            raise _unrecoverable(problem or f"The segment with revision {reached + 1} was deleted.", reached)
+                if isinstance(entries, str):
+                    problem = entries
+                elif entries[reached.revision + 1 - span.first_revision].previous_fingerprint != reached.fingerprint:
+                    problem = f"Segment {segment.name} has another history, as after a rollback of etcd's volumes."
+                else:
+                    last = entries[end - span.first_revision]
+                    names.append(segment.name)
+                    reached, problem = Position(end, last.fingerprint), ""
+                    arrived_at = from_milliseconds(last.arrived_ms) if span.is_timed else arrived_at
+        if reached.revision < until:
+            cause = problem or f"The segment with revision {reached.revision + 1} was deleted."
+            raise await self._give_up(cause, reached.revision)
         return names, arrived_at
 
-    async def _read(self, segment: Segment) -> Sequence[int] | str:
-        """Store the decrypted segment. Return the arrival of each revision, or why the segment is unusable."""
+    async def choose_recipients(self, names: Sequence[str], base: BackupManifest) -> tuple[str, ...]:
+        """Return those of the user's keys that can decrypt the latest input, or all if it is not encrypted.
+
+        A retired key must not get later writes. The manifest alone cannot decide, because anyone who can write to the
+        store could add a recipient. Raises `AgentError`.
+        """
+        keys = {str(identity.to_public()): identity for identity in self._identities}
+        segment = Segment.parse(names[-1]) if names else None
+        if segment is None or not segment.is_encrypted:
+            return tuple(key for key in keys if key in base.recipients or not base.recipients)
+        stored = await read_segment(self._store, self._schedule, segment)
+        return tuple(key for key, identity in keys.items() if can_decrypt(stored, identity))
+
+    async def _give_up(self, cause: str, nearest_revision: int) -> AgentError:
+        """Return the error. Mark a damaged segment that blocks the way, so that the schedule takes a new base."""
+        earlier = (item.span for item in self._segments if item.span.last_revision <= nearest_revision)
+        since_ms = max((span.until_ms for span in earlier if span not in self._damaged), default=0)
+        for span in self._damaged:
+            if span.first_revision <= nearest_revision + 1 <= span.last_revision:
+                marker = replace(span, first_revision=nearest_revision + 1, since_ms=since_ms).invalid_marker
+                with suppress(StoreError):  # The damage matters more than a store that refuses the marker.
+                    await self._store.put(stored_name(self._schedule, marker), b"")
+        message = f"{cause} The nearest recoverable point is revision {nearest_revision}."
+        return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
+
+    async def _read(self, segment: Segment) -> Sequence[_Entry] | str:
+        """Store the decrypted segment. Return an entry for each revision, or why the segment is unusable."""
         name, path = stored_name(self._schedule, segment.name), self._folder / segment.name
         try:
             content = decrypt(segment, await read_segment(self._store, self._schedule, segment), self._identities)
-            arrivals = [record.arrived_ms for record in read_records(segment.span, content)]
+            entries = [
+                _Entry(record.arrived_ms, record.change.fingerprint, record.change.previous_fingerprint)
+                for record in read_records(segment.span, content)
+            ]
         except ObjectNotFoundError:
             return f"Segment {name} was deleted."
         except DamagedError as error:
+            self._damaged.append(segment.span)
             return f"Segment {name} is damaged. {error}"
         check_node_space(self._folder, len(content))
         with translate_store_errors("write", str(path)):
             path.write_bytes(content)
-        return arrivals
+        return entries
 
 
 def _has_revisions_in(span: Span, after: int, until: int) -> bool:
     return max(span.first_revision, after + 1) <= min(span.last_revision, until)
-
-
-def _unrecoverable(cause: str, nearest_revision: int) -> AgentError:
-    message = f"{cause} The nearest recoverable point is revision {nearest_revision}."
-    return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
 
 
 @asynccontextmanager

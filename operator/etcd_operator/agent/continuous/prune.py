@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from contextlib import suppress
+from collections.abc import Sequence
 from typing import Any, Final
 
 from pydantic import TypeAdapter
@@ -19,17 +19,23 @@ MAX_CONCURRENT_DELETIONS: Final = 4
 
 
 async def prune(task: PruneTask, store: BackupStore) -> None:
-    """Delete the segments that end before the task's revision. Raises `StoreError`."""
-
-    async def delete(names: list[str]) -> None:
-        # Later segments are locked for longer. They are deleted with a later base.
-        with suppress(ObjectLockedError):
-            await store.delete(*names)
-
+    """Delete the segments that end before the task's revision, unless they are locked. Raises `StoreError`."""
     async for page in scan_segments(store, task.schedule, task.timeline):
         names = [stored_name(task.schedule, item.name) for item in page if item.span.last_revision < task.revision]
         shares = (names[start::MAX_CONCURRENT_DELETIONS] for start in range(MAX_CONCURRENT_DELETIONS))
-        await asyncio.gather(*map(delete, shares))
+        await asyncio.gather(*(_delete_until_locked(store, share) for share in shares))
+
+
+async def _delete_until_locked(store: BackupStore, names: Sequence[str]) -> bool:
+    """Delete files, oldest first, and return whether all are gone. Locked ones are deleted with a later base."""
+    try:
+        await store.delete(*names)
+    except ObjectLockedError:  # One locked file prevents the whole request.
+        middle = len(names) // 2
+        if middle == 0 or not await _delete_until_locked(store, names[:middle]):
+            return False
+        return await _delete_until_locked(store, names[middle:])
+    return True
 
 
 async def main() -> dict[str, Any]:

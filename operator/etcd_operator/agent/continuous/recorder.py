@@ -152,7 +152,7 @@ class Recorder:
                 self._note_etcd_problem(f"Cannot watch etcd at {self._task.address}: {errors.exceptions[0]}.")
             except* _BacklogError:
                 self._note_etcd_problem("The store is too slow for the rate of writes.")
-            if self._cutter and self._cutter.has_unsaved_revisions:
+            if self._cutter:
                 self._cutter.flush(self._now_ms())  # etcd may never return.
             await asyncio.sleep(RETRY_SECONDS)
 
@@ -208,8 +208,9 @@ class Recorder:
         try:
             async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
                 async for change in changes:
-                    if change.revision != cutter.last_revision + 1:
-                        raise EtcdError(ErrorKind.COMPACTED, f"revision {cutter.last_revision + 1} is missing")
+                    if not cutter.is_next(change):
+                        cause = f"revision {change.revision} does not continue the recorded history"
+                        raise EtcdError(ErrorKind.COMPACTED, cause)
                     lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
                     cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls))
                     has_advanced.set()
@@ -319,9 +320,10 @@ class Recorder:
 
 
 def _newest(recording: Recording) -> Recording:
-    """Limit the size of a report. Revisions increase across restores, so the highest ones are the most recent."""
-    spans = sorted(recording.spans, key=lambda span: span.last_revision)[-MAX_REPORTED_SPANS:]
-    invalid = sorted(recording.invalid, key=lambda span: span.last_revision)[-MAX_REPORTED_SPANS:]
+    """Limit the size of a report to the most recent spans. Only those of one timeline can be ordered by revision."""
+    ends_ms = {span.timeline: span.until_ms for span in sorted(recording.spans, key=lambda span: span.until_ms)}
+    spans = sorted(recording.spans, key=lambda span: (ends_ms[span.timeline], span.last_revision))[-MAX_REPORTED_SPANS:]
+    invalid = sorted(recording.invalid, key=lambda span: span.since_ms)[-MAX_REPORTED_SPANS:]
     return replace(Recording().with_spans(spans), invalid=tuple(invalid))
 
 

@@ -18,7 +18,6 @@ from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.codec import Record, read_records
 from etcd_operator.agent.continuous.prepare import ReplayPlan, invalidating_on_failure, read_plan, read_task
 from etcd_operator.agent.store.backends import open_store
-from etcd_operator.agent.store.encryption import mounted_identities
 from etcd_operator.agent.store.errors import ChecksumRejectedError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest, stored_manifest
@@ -122,8 +121,6 @@ def _interrupted(message: str) -> AgentError:
 
 def result_task(task: ReplayTask, plan: ReplayPlan) -> Task:
     """Describe the result as a backup of the base's cluster, so that restores know where the data came from."""
-    # Anyone who can write to the store could add a key to the recipients in the base's manifest.
-    _, secret = mounted_identities(os.environ)
     return Task(
         name=task.result,
         backup_uid=task.result_id,
@@ -133,7 +130,7 @@ def result_task(task: ReplayTask, plan: ReplayPlan) -> Task:
         history=plan.base.history,
         replayed_from=plan.base.name,
         must_be_new=True,
-        recipients=secret.recipients if secret else (),
+        recipients=plan.recipients,
     )
 
 

@@ -1,8 +1,9 @@
 """Reads etcd's revisions from a watch, and writes them to a scratch etcd. All methods can raise `EtcdError`."""
 
 import asyncio
+import zlib
 from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
@@ -31,11 +32,16 @@ class Change:
     Attributes:
         events: The events in their order, as a serialized WatchResponse.
         lease_ids: The leases that its puts attach keys to.
+        fingerprint, previous_fingerprint: The CRC-32 of the encoded key-value pairs that this revision and the one
+            before it have put. Rolled-back volumes keep the cluster ID and reuse revisions, but not these values.
+            Deletions are left out, because a compaction removes them.
     """
 
     revision: int
     events: bytes
     lease_ids: tuple[int, ...]
+    fingerprint: int = 0
+    previous_fingerprint: int = 0
 
 
 @contextmanager
@@ -76,9 +82,19 @@ class HistoryReader(_Connection):
             return int((await self._leases.LeaseTimeToLive(request, timeout=_READ_TIMEOUT_SECONDS)).grantedTTL)
 
     async def watch(self, cluster_id: int, after_revision: int) -> AsyncGenerator[Change, None]:
-        """Yield every later revision, without end. The error has the kind COMPACTED if one is no longer available."""
+        """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded."""
+        previous_fingerprint = 0
         # Some releases omit deletions if a watch starts at the compacted revision (etcd-io/etcd#18089 and #19179).
-        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=after_revision, fragment=True)
+        async with aclosing(self._watch_revisions(cluster_id, after_revision)) as revisions:
+            async for events in revisions:
+                fingerprint = _fingerprint(events)
+                if events[0].kv.mod_revision > after_revision:
+                    yield _change_of(events, fingerprint, previous_fingerprint)
+                previous_fingerprint = fingerprint
+
+    async def _watch_revisions(self, cluster_id: int, first_revision: int) -> AsyncGenerator[Sequence[Any], None]:
+        """Yield the events of each revision."""
+        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first_revision, fragment=True)
         call = rpc.WatchStub(self._channel).Watch(metadata=_REQUIRE_LEADER)
         events: list[Any] = []
         try:
@@ -88,11 +104,12 @@ class HistoryReader(_Connection):
                     _check_response(response, cluster_id)
                     for event in response.events:
                         if events and event.kv.mod_revision != events[0].kv.mod_revision:
-                            yield _take_change(events)
-                        if event.kv.mod_revision > after_revision:
-                            events.append(event)
+                            yield events
+                            events = []
+                        events.append(event)
                     if events and not response.fragment:  # Only a fragment can end within a revision.
-                        yield _take_change(events)
+                        yield events
+                        events = []
         except asyncio.InvalidStateError:  # gRPC raises this for a write to a call that has already failed.
             raise error_from((await call.code()).name, await call.details() or "") from None
         finally:
@@ -109,15 +126,26 @@ def _check_response(response: Any, cluster_id: int) -> None:
         raise error_from("UNKNOWN", response.cancel_reason or "the watch was canceled")
 
 
-def _take_change(events: list[Any]) -> Change:
-    """Return the events as one change, and empty the list."""
-    change = Change(
-        revision=events[0].kv.mod_revision,
+def _fingerprint(events: Sequence[Any]) -> int:
+    fingerprint = 0
+    for event in events:
+        if event.type == rpc.Event.PUT:
+            fingerprint = zlib.crc32(event.kv.SerializeToString(), fingerprint)
+    return fingerprint
+
+
+def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: int) -> Change:
+    revision = events[0].kv.mod_revision
+    # etcd rejects such a transaction, but overlooks some that are nested or that delete all keys from a given one.
+    if len({event.kv.key for event in events}) < len(events):
+        raise EtcdError(ErrorKind.COMPACTED, f"revision {revision} changes one key twice, so it cannot be replayed")
+    return Change(
+        revision=revision,
         events=rpc.WatchResponse(events=events).SerializeToString(),
         lease_ids=tuple({event.kv.lease for event in events} - {0}),
+        fingerprint=fingerprint,
+        previous_fingerprint=previous_fingerprint,
     )
-    events.clear()
-    return change
 
 
 class ScratchEtcd(_Connection):

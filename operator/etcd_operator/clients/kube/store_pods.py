@@ -5,15 +5,16 @@ from dataclasses import replace
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import BackupSource
 from etcd_operator.api.restore import RestoreFrom
-from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS
 from etcd_operator.clients.kube.warning_events import list_warnings
-from etcd_operator.core.backup.restorable import not_found_problem, restore_source_of
+from etcd_operator.core.backup.restorable import contents_of, not_found_problem, restore_source_of
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.continuous.replay_pod import ReplaySource
 from etcd_operator.core.helper.status import has_started
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
@@ -34,10 +35,17 @@ async def find_replay_source(kube: Kube, namespace: str, source: RestoreFrom | B
         name = source.schedule_ref.name
         if schedule := await kube.get(ETCDBACKUPSCHEDULES, namespace, name):
             spec = EtcdBackupSchedule.model_validate(schedule).spec
-            return ReplaySource(store=spec.store, schedule=name, cluster=f"{namespace}/{spec.cluster_ref.name}")
+            accepted = await kube.scan(ETCDBACKUPS, namespace, _name_if_accepted, labels={SCHEDULE_LABEL: name})
+            cluster = f"{namespace}/{spec.cluster_ref.name}"
+            return ReplaySource(store=spec.store, schedule=name, cluster=cluster, accepted=tuple(sorted(accepted)))
         return not_found_problem("EtcdBackupSchedule", name)
     assert source.backup_ref is not None, "the CRD requires exactly one source"
     name = source.backup_ref.name
     raw = await kube.get(ETCDBACKUPS, namespace, name)
     backup = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
     return backup if isinstance(backup, Problem) else ReplaySource(store=backup.location.store, base=name)
+
+
+def _name_if_accepted(backup: Manifest) -> str | None:
+    contents = contents_of(EtcdBackup.model_validate(backup))
+    return contents.name if contents.is_accepted else None

@@ -25,8 +25,7 @@ from etcd_operator.controllers.schedule.plan.recorder import (
 )
 from etcd_operator.controllers.schedule.plan.replay_test import not_tested, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import (
-    delete_backup,
-    first_needed_revision,
+    expire_backup,
     obsolete_backups,
     paused_for_replay,
     plan_run,
@@ -38,7 +37,7 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.controllers.schedule.state.recording import should_record
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.backup.store_access import store_url
+from etcd_operator.core.backup.store_access import store_identity, store_url
 from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import Manifest
@@ -55,9 +54,9 @@ MAX_DELETIONS_PER_RECONCILE = 100
 class ScheduleMemory(Memory):
     """The in-memory state of one schedule."""
 
-    #: The segments that its recorder last reported, and the URL of their store.
+    #: The segments that its recorder last reported, and the identity of their store.
     recording: Recording | None = None
-    store_url: str = ""
+    store: str = ""
     #: The monotonic time up to which the store is known to have all writes. None unless it should be recording.
     recorded_until: float | None = None
 
@@ -121,7 +120,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         prunable, pause = await self._find_prunable(self._kube, observed, timetable)
         for record in prunable[:MAX_DELETIONS_PER_RECONCILE]:
             with suppress(Conflict, NotFound):  # The backup changed. The next reconcile evaluates it again.
-                await executor.execute(delete_backup(record, first_needed_revision(observed, record, prunable)))
+                await executor.execute(expire_backup(observed, record, prunable))
         if observed.store_check:
             store_check = await observe_store_run(self._kube, self._context.agent_image, observed.store_check)
             observed = replace(observed, store_check=store_check)
@@ -157,10 +156,10 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
     async def _observe(self, memory: ScheduleMemory, reader: Reader, raw: Manifest) -> Observation:
         self._set_dependencies(memory, Key("EtcdCluster", memory.key.namespace, raw["spec"]["clusterRef"]["name"]))
         observed = await observe(reader, raw, self._clock.now())
-        url = store_url(observed.schedule.spec.store)
-        known = memory.recording if url == memory.store_url else None
+        store = store_identity(observed.schedule.spec.store)
+        known = memory.recording if store == memory.store else None
         observed = await with_recorder(self._context, reader, observed, self._fetch_report, known)
-        memory.recording, memory.store_url = observed.recorder.recording, url
+        memory.recording, memory.store = observed.recorder.recording, store
         self._measure_lag(memory, observed)
         return observed
 

@@ -12,7 +12,7 @@ from etcd_operator.core.backup.store_access import (
     AGENT_USER,
     ETCD_CLIENT_PATH,
     store_access,
-    store_url,
+    store_identity,
     with_etcd_client,
     with_mounted_credentials,
 )
@@ -64,8 +64,7 @@ def recorder_policy_name(schedule: EtcdBackupSchedule) -> str:
 
 def destination_digest(schedule: EtcdBackupSchedule) -> str:
     """Identify where and for whom a recorder's pod stores segments. A pod with another digest is outdated."""
-    spec = schedule.spec
-    return digest({"store": store_url(spec.store), "recipients": spec.encryption and spec.encryption.recipients})
+    return digest({"store": store_identity(schedule.spec.store), "recipients": sorted(schedule.spec.recipients)})
 
 
 def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str) -> Manifest:
@@ -76,7 +75,7 @@ def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, 
         schedule=schedule.metadata.name,
         address=url.partition("://")[2],
         certificate=ETCD_CLIENT_PATH if has_tls else "",
-        recipients=spec.encryption.recipients if spec.encryption else (),
+        recipients=spec.recipients,
         interval_seconds=spec.continuous.interval.total_seconds(),
     )
     access = with_mounted_credentials(store_access(spec.store, schedule.metadata.name), spec.store)

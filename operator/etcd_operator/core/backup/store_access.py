@@ -128,6 +128,12 @@ def store_url(store: Store) -> str:
     return f"volume://{store.volume.claim_name}/{store.volume.path}{'/' if store.volume.path else ''}"
 
 
+def store_identity(store: Store) -> str:
+    """Return a text that differs for stores with different content. Two endpoints can have the same bucket name."""
+    backend = store.s3 or store.azure
+    return f"{store_url(store)} {backend.endpoint or ''}" if backend else store_url(store)
+
+
 def backup_url(store: Store, name: str, uid: str, *, encrypted: bool) -> str:
     """Return the location of a backup's data for display, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
     return store_url(store) + data_name(name, uid, encrypted=encrypted)

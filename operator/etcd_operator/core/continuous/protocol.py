@@ -60,6 +60,7 @@ class ReplayTask:
         schedule: The schedule that recorded the segments, or "" for the only one in the store.
         cluster: "NAMESPACE/NAME" of the schedule's EtcdCluster, or "" for any. Schedules can share a name and a store.
         base: The backup to start from, or "" to choose it. Its name identifies the schedule.
+        accepted: The schedule's backups that the user has accepted in place of all earlier ones.
         result: The name of the backup that the replay stores.
         result_id: The ID of that backup. A repeated replay finds its earlier result by this.
         etcd_version: That of the scratch etcd.
@@ -69,6 +70,7 @@ class ReplayTask:
     schedule: str = ""
     cluster: str = ""
     base: str = ""
+    accepted: tuple[str, ...] = ()
     target: Target = field(default_factory=Target)
     result: str = ""
     result_id: str = ""

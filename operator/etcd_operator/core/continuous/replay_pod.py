@@ -24,17 +24,22 @@ from etcd_operator.core.backup.store_pod import (
     STORE_POD_POLL_SECONDS,
     StoreRun,
     StoreTask,
+    delete_store_pod,
     restore_source_in,
     store_container,
     store_pod_name,
 )
-from etcd_operator.core.continuous.protocol import ReplayTask
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE, ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import helper_settings
+from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Step
 
 #: A range deletion is replayed as one transaction with an operation for each key. The source has enforced its quota.
 SCRATCH_FLAGS = (
@@ -42,6 +47,9 @@ SCRATCH_FLAGS = (
     f"--max-request-bytes={2**31 - 2**20}",
     f"--quota-backend-bytes={2**40}",
     "--snapshot-count=10000",
+)
+_IDLE_NOTE = (
+    "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
 )
 #: The errors that no retry and no change of the restore's other fields can correct.
 _FINAL_ERRORS = (
@@ -107,6 +115,7 @@ class ReplaySource:
     schedule: str = ""
     cluster: str = ""
     base: str = ""
+    accepted: tuple[str, ...] = ()
 
 
 def recovery_run(
@@ -126,6 +135,7 @@ def recovery_run(
         schedule=source.schedule,
         cluster=source.cluster,
         base=source.base,
+        accepted=source.accepted if target.latest else (),
         target=Target(time=target.time, revision=target.revision),
         result=f"{owner.metadata.name}-replay-{result_id[:8]}",
         result_id=result_id,
@@ -153,12 +163,29 @@ def recovered_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     if isinstance(result, Succeeded) and result.result:
         return restore_source_in(run.task.store, result.result)
     if isinstance(result, Failed) and result.code in _FINAL_ERRORS:
-        message = sentences("No data was restored.", result.message)
+        is_about_base = result.code not in (ErrorCode.SEGMENT_DAMAGED, ErrorCode.TARGET_NOT_RECOVERABLE)
+        advice = "To choose the backup to start from, name it in from.backupRef or from.location.name."
+        message = sentences("No data was restored.", result.message, advice if is_about_base else "")
         return Problem(reason=RestoreReason.TARGET_NOT_RECOVERABLE, message=message)
-    cause = run.describe_problem(now)
+    assert isinstance(run.task, ReplayPod)
+    cause, time = run.describe_problem(now), run.task.replay.target.time
+    verb = "cannot replay" if cause else "is replaying"
+    state = f"Pod {run.task.name} {verb} the revisions in {store_url(run.task.store)}"
+    is_recent = time is not None and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS
     return Problem(
         reason=RestoreReason.WAITING_FOR_BACKUP,
-        message=sentences(f"Pod {run.task.name} is replaying the revisions in {store_url(run.task.store)}", cause),
+        message=sentences(state, cause or (_IDLE_NOTE if is_recent else "")),
         transient=not cause,
         requeue_after=STORE_POD_POLL_SECONDS,
     )
+
+
+def delete_replay_pod(pod: Pod | None) -> tuple[Step, ...]:
+    """Delete the pod of a new cluster's replay. An event keeps its result, for which the cluster has no field."""
+    steps, status = delete_store_pod(pod), helper_status(pod) if pod else None
+    if not (steps and isinstance(status, Succeeded) and (result := status.result)):
+        return steps
+    message = (
+        f"The replay reached revision {result['revision']}, as of {result['started_at']}, in backup {result['name']}."
+    )
+    return *steps[:-1], replace(steps[-1], event=Event(type="Normal", reason="Replayed", message=message))

@@ -112,7 +112,7 @@ def choose_base(target: Target, bases: Sequence[Base], recording: Recording) -> 
     if len(latest_by_timeline := {base.timeline: base.name for base in suitable}) > 1:
         message = (
             f"Several etcd clusters have recorded {target}, such as those of the backups "
-            f"{list_names(list(latest_by_timeline.values()))}. Name the backup to start from."
+            f"{list_names(list(latest_by_timeline.values()))}."
         )
         return Failed(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
     return suitable[-1]

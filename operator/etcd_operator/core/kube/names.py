@@ -93,7 +93,7 @@ CREATED_BY_RESTORE = f"{GROUP}/created-by-restore"
 FINISHED_REQUEST = f"{GROUP}/finished-request"
 #: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `core.backup.identity`.
 BACKUP_ID = f"{GROUP}/backup-id"
-#: On an expired EtcdBackup: the segments that end before this revision are deleted with it.
+#: On an expired EtcdBackup: the segments that end before this revision are deleted. It is no longer a base.
 PRUNE_SEGMENTS = f"{GROUP}/prune-segments-before"
 #: On a scheduled EtcdBackup: the comma-separated names of the unfinished backups that it replaced.
 REPLACES_ANNOTATION = f"{GROUP}/replaces"

@@ -1,6 +1,7 @@
 """Reads the facts that a restore needs from etcd's buckets (server/storage/schema/bucket.go)."""
 
 import re
+import zlib
 from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -51,6 +52,7 @@ class Contents:
     Attributes:
         stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. In old etcd
             releases, a compaction can delete the latest entries, so `Settings.compacted_revision` can be higher.
+        fingerprint: The CRC-32 of the encoded key-value pairs that `stored_revision` has put.
         keys: The number of keys, or None if the database stores more than `MAX_COUNTED_REVISIONS` revisions.
         size_bytes: The size of the database, to which etcd's quota applies.
         in_use_bytes: The size without free pages.
@@ -59,6 +61,7 @@ class Contents:
     """
 
     stored_revision: int
+    fingerprint: int
     keys: int | None
     size_bytes: int
     in_use_bytes: int
@@ -101,6 +104,7 @@ def read_contents(file: BinaryIO) -> Contents:
         current_bytes = database.visited_bytes * key_bytes // max(history.total_bytes, 1)
     return Contents(
         stored_revision=_main_revision(history.last_name),
+        fingerprint=history.fingerprint,
         keys=keys,
         size_bytes=database.header.size_bytes,
         in_use_bytes=database.visited_bytes,
@@ -115,6 +119,7 @@ class _History:
         self.count = 0
         self.total_bytes = 0
         self.last_name = b""
+        self.fingerprint = 0
         self._groups = [(array("q"), array("I")) for _ in range(_GROUPS)]
 
     def add(self, entry: Entry) -> None:
@@ -122,13 +127,17 @@ class _History:
             raise damaged("The database has an invalid revision.")
         self.count += 1
         self.total_bytes += entry.size_bytes
+        is_deletion = len(entry.key) > _REVISION_BYTES
+        if entry.key[:8] != self.last_name[:8]:
+            self.fingerprint = 0
+        if not is_deletion:
+            self.fingerprint = zlib.crc32(entry.value, self.fingerprint)
         self.last_name = entry.key
         # An earlier revision bump leaves an entry without a value.
         if entry.value and self.count <= MAX_COUNTED_REVISIONS:
             key_hash = hash(_key_of(entry.value))
             hashes, sizes = self._groups[key_hash % _GROUPS]
             hashes.append(key_hash)
-            is_deletion = len(entry.key) > _REVISION_BYTES
             sizes.append(0 if is_deletion else min(entry.size_bytes, 2**32 - 1))
 
     def current_sizes(self) -> Iterator[int]:

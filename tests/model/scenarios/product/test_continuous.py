@@ -6,11 +6,13 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.continuous.segments import Segment
+from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.kube.names import PURPOSE_LABEL, ROTATE_CLIENT, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
+from model.simulator.product.operations import NEWER, OLDER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
 from support.encryption import RECIPIENT
@@ -21,10 +23,14 @@ FROM_SCHEDULE, FROM_STORE = {"scheduleRef": {"name": "a-auto"}}, {"location": {"
 
 @pytest.fixture(autouse=True)
 def cluster(world: Simulation, request: pytest.FixtureRequest) -> None:
-    world.user.create_cluster("a", **getattr(request, "param", {}))
-    world.applications.add("a")
+    """The parameter has fields of the spec. With `is_empty`, the cluster has neither keys nor a client."""
+    fields = dict(getattr(request, "param", {}))
+    is_empty = fields.pop("is_empty", False)
+    world.user.create_cluster("a", **fields)
     world.settle()
-    world.user.fill("a", 100)
+    if not is_empty:
+        world.applications.add("a")
+        world.user.fill("a", 100)
 
 
 def record(world: Simulation, keep_last: int = 2, **fields: Any) -> None:
@@ -83,6 +89,7 @@ def test_steady_recording_causes_no_writes(world: Simulation) -> None:
 
 @pytest.mark.parametrize("encrypted", [False, True])
 @pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
+@pytest.mark.sampled(every=3)
 def test_cluster_returns_to_a_time(world: Simulation, source: Manifest, encrypted: bool) -> None:
     record(world, encrypted=encrypted)
     target, expected = pass_a_moment(world)
@@ -108,6 +115,7 @@ def test_restore_starts_a_new_window_and_the_old_one_stays_recoverable(world: Si
 
 
 @pytest.mark.parametrize("how", ["newCluster", "bootstrap", "bootstrap by schedule"])
+@pytest.mark.sampled(every=2)
 def test_disaster_loses_only_the_unrecorded_writes(world: Simulation, how: str) -> None:
     record(world)
     pass_a_moment(world)
@@ -127,6 +135,8 @@ def test_disaster_loses_only_the_unrecorded_writes(world: Simulation, how: str) 
     assert world.is_ready("EtcdCluster", "a")
     assert keys(world) == expected
     assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+    if how != "newCluster":
+        assert any("reached revision" in event for event in world.operator.events)
 
 
 def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
@@ -220,7 +230,12 @@ def test_hibernation_stops_the_recorder_and_is_no_problem(world: Simulation) -> 
     world.user.edit("EtcdCluster", "a", hibernation="Disabled")
     world.settle()
     wait_until_recording(world)
-    assert windows(world)[-1]["afterHibernation"]
+    world.applications.add("a")
+    world.recorders.hang = True
+    world.run(3, seconds=10)
+    world.recorders.hang = False
+    wait_until_recording(world)
+    assert [window.get("afterHibernation") for window in windows(world)] == [None, True, None]
 
 
 @pytest.mark.parametrize(("retention", "minutes"), [({"keepLast": 3}, 60), ({"maxAge": "70m"}, 70)], ids=str)
@@ -253,23 +268,23 @@ def test_nothing_expires_while_a_replay_waits_for_its_key(world: Simulation) -> 
     spec = {"clusterRef": {"name": "a"}, "from": FROM_SCHEDULE, "recoveryTarget": target, "timeout": "24h"}
     world.user.create(*RESTORE, spec)
     world.wait_for_scheduled_backups(2)
+    assert "cannot replay" in world.status(*RESTORE)["message"]
     assert "spec.decryption" in world.status(*RESTORE)["message"]
     world.user.edit(*RESTORE, decryption={"identityRef": {"name": f"a{IDENTITY_SUFFIX}"}})
     world.settle()
     assert keys(world) == expected
 
 
-@pytest.mark.parametrize("is_damaged", [False, True])
-def test_scheduled_test_replays_the_segments_and_never_fails_the_base(world: Simulation, is_damaged: bool) -> None:
+@pytest.mark.parametrize(("is_damaged", "attempts"), [(False, 1), (True, 1), (True, 2)])
+def test_scheduled_test_replays_the_segments_and_never_fails_the_base(
+    world: Simulation, is_damaged: bool, attempts: int
+) -> None:
+    world.jobs.attempts_per_step = attempts
     record(world, keep_last=1, verify="Restore")
     pass_a_moment(world)
     world.run(12)
     if is_damaged:
-        segments = {name: Segment.parse(name.partition("/")[2]) for name in world.bucket.segment_names()}
-        with_writes = [
-            name for name, item in segments.items() if item and item.span.first_revision <= item.span.last_revision
-        ]
-        world.bucket.damage(with_writes[-1])
+        damage_last_writes(world)
     world.wait_for_scheduled_backups(1)
     world.settle()
     status = world.status(*SCHEDULE)
@@ -309,6 +324,7 @@ def test_no_segment_is_stored_in_plain_text_after_encryption_is_enabled(world: S
     world.run(10, seconds=10)
     assert all(name.endswith(".age") for name in set(world.bucket.segment_names()) - earlier)
     assert world.is_ready(*SCHEDULE) == (obstacle == "none")
+    assert any(backup.manifest.recipients for backup in world.bucket.backups.values()) == (obstacle == "none")
 
 
 def test_network_policy_of_a_user_is_left_alone(world: Simulation) -> None:
@@ -321,6 +337,7 @@ def test_network_policy_of_a_user_is_left_alone(world: Simulation) -> None:
 
 
 @pytest.mark.parametrize("schedule", ["a-auto", "another"])
+@pytest.mark.slow
 def test_stuck_bootstrap_pauses_only_the_retention_of_its_source_and_is_named(world: Simulation, schedule: str) -> None:
     record(world, keep_last=1)
     bootstrap = {"from": {"scheduleRef": {"name": schedule}}, "recoveryTarget": {"time": "2025-01-01T00:00:00Z"}}
@@ -332,6 +349,7 @@ def test_stuck_bootstrap_pauses_only_the_retention_of_its_source_and_is_named(wo
     assert ("EtcdCluster a-copy" in world.status(*SCHEDULE)["message"]) == is_paused
 
 
+@pytest.mark.slow
 def test_recreated_schedule_continues_the_recording(world: Simulation) -> None:
     record(world)
     target, expected = pass_a_moment(world)
@@ -346,6 +364,7 @@ def test_recreated_schedule_continues_the_recording(world: Simulation) -> None:
     assert keys(world) == expected
 
 
+@pytest.mark.slow
 def test_disabling_stops_the_recorder_and_keeps_what_it_stored(world: Simulation) -> None:
     record(world)
     target, expected = pass_a_moment(world)
@@ -359,6 +378,7 @@ def test_disabling_stops_the_recorder_and_keeps_what_it_stored(world: Simulation
 
 
 @pytest.mark.parametrize("end", ["deletion", "timeout"])
+@pytest.mark.sampled(every=2)
 def test_replay_that_hangs_changes_nothing_and_releases_the_backups(world: Simulation, end: str) -> None:
     record(world, keep_last=1)
     target, _ = pass_a_moment(world)
@@ -366,7 +386,7 @@ def test_replay_that_hangs_changes_nothing_and_releases_the_backups(world: Simul
     world.jobs.hang = True
     world.user.restore("a-back", FROM_SCHEDULE, recoveryTarget=target, timeout="10m")
     world.run(3)
-    assert "is replaying" in world.status(*RESTORE)["message"]
+    assert "Any write ends that wait" in world.status(*RESTORE)["message"]
     if end == "deletion":
         world.user.delete(*RESTORE)
     world.run(3, seconds=300)
@@ -378,6 +398,7 @@ def test_replay_that_hangs_changes_nothing_and_releases_the_backups(world: Simul
     assert (keys(world), len(world.store.all("EtcdBackup"))) == (expected, 1)
 
 
+@pytest.mark.slow
 def test_rollback_returns_the_later_writes_and_is_recorded(world: Simulation) -> None:
     record(world)
     target, _ = pass_a_moment(world)
@@ -394,6 +415,7 @@ def test_rollback_returns_the_later_writes_and_is_recorded(world: Simulation) ->
 
 
 @pytest.mark.parametrize("cluster", [{"members": 3}], indirect=True)
+@pytest.mark.slow
 def test_quorum_recovery_starts_a_new_window(world: Simulation) -> None:
     record(world)
     target, expected = pass_a_moment(world)
@@ -413,6 +435,7 @@ def test_quorum_recovery_starts_a_new_window(world: Simulation) -> None:
 
 
 @pytest.mark.parametrize("cluster", [{"members": 3, "client_ca": "Managed"}], indirect=True)
+@pytest.mark.slow
 def test_ca_rotation_and_access_control_keep_the_recorder_and_its_window(world: Simulation) -> None:
     record(world)
     (window,), (pod,) = windows(world), world.recorders.pods()
@@ -425,6 +448,7 @@ def test_ca_rotation_and_access_control_keep_the_recorder_and_its_window(world: 
     assert (windows(world), world.recorders.pods()) == ([window], [pod])
 
 
+@pytest.mark.slow
 def test_named_base_recovers_the_latest_point_of_its_own_cluster(world: Simulation) -> None:
     record(world)
     base = world.status(*SCHEDULE)["lastBackup"]["name"]
@@ -435,3 +459,144 @@ def test_named_base_recovers_the_latest_point_of_its_own_cluster(world: Simulati
     wait_until_recording(world)
     assert restore(world, {"latest": True}, {"backupRef": {"name": base}}, name="a-again") == "Completed"
     assert keys(world) == expected
+
+
+@pytest.mark.parametrize("cluster", [{"is_empty": True}], indirect=True)
+@pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
+@pytest.mark.sampled(every=2)
+def test_latest_point_is_refused_if_only_segments_have_the_lost_data(world: Simulation, source: Manifest) -> None:
+    record(world)
+    world.user.fill("a", 100)
+    world.run(4, seconds=3)
+    lose_cluster(world)
+    assert [backup.manifest.keys for backup in world.bucket.backups.values()] == [0]
+    world.user.apply_again("EtcdCluster", "a")
+    world.settle()
+    world.run(20, seconds=3)
+    assert restore(world, {"latest": True}, source) == "Failed"
+    assert "from.backupRef" in world.status(*RESTORE)["message"]
+
+
+@pytest.mark.parametrize("cluster", [{"is_empty": True}], indirect=True)
+def test_wipe_of_a_new_cluster_keeps_its_first_data(world: Simulation) -> None:
+    record(world, keep_last=1)
+    world.user.fill("a", 100)
+    world.run(20, seconds=5)
+    target, expected = {"time": timestamp(world.now)}, keys(world)
+    world.run(5)
+    world.user.delete_all_keys("a")
+    world.wait_for_scheduled_backups(2)
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+def test_accepted_backup_allows_the_latest_point_and_keeps_no_segments(world: Simulation) -> None:
+    record(world, keep_last=1)
+    lose_cluster(world)
+    world.user.apply_again("EtcdCluster", "a")
+    world.settle()
+    world.user.fill("a", 200)
+    world.wait_for_scheduled_backups(1)
+    world.user.accept_last_backup("a")
+    world.wait_for_scheduled_backups(1)
+    cluster_id = world.status("EtcdCluster", "a")["clusterID"]
+    early = {name for name in world.bucket.segment_names() if cluster_id in name}
+    world.wait_for_scheduled_backups(3)
+    wait_until_recording(world)
+    assert early.isdisjoint(world.bucket.segment_names())
+    assert restore(world, {"latest": True}) == "Completed"
+
+
+@pytest.mark.parametrize("cluster", [{"version": NEWER}], indirect=True)
+@pytest.mark.slow
+def test_downgrade_starts_a_new_window(world: Simulation) -> None:
+    record(world)
+    world.user.edit("EtcdCluster", "a", version=OLDER, allowDowngradeTo=minor(OLDER))
+    world.settle()
+    world.run(10, seconds=10)
+    wait_until_recording(world)
+    target, expected = pass_a_moment(world)
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+def test_other_endpoint_with_the_same_bucket_name_gets_a_base(world: Simulation) -> None:
+    world.applications.clear()
+    record(world, store={"s3": {"bucket": "etcd", "endpoint": "https://old.example"}})
+    world.user.edit(*SCHEDULE, store={"s3": {"endpoint": "https://new.example"}})
+    world.bucket.lose_all_objects()
+    world.run(10, seconds=10)
+    wait_until_recording(world)
+    world.applications.add("a")
+    target, expected = pass_a_moment(world)
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.slow
+def test_damaged_base_names_the_way_to_an_earlier_one(world: Simulation) -> None:
+    record(world)
+    first = world.status(*SCHEDULE)["lastBackup"]["name"]
+    world.wait_for_scheduled_backups(1)
+    world.run(5)
+    target, expected = pass_a_moment(world)
+    world.bucket.damage(world.bucket.backups[world.status(*SCHEDULE)["lastBackup"]["name"]].manifest.data_name)
+    assert restore(world, target) == "Failed"
+    assert "from.backupRef" in world.status(*RESTORE)["message"]
+    assert restore(world, target, {"backupRef": {"name": first}}, name="a-again") == "Completed"
+    assert keys(world) == expected
+
+
+@pytest.mark.slow
+def test_locked_segments_do_not_keep_earlier_ones(world: Simulation) -> None:
+    world.bucket.lock_period = timedelta(minutes=70)
+    record(world, keep_last=1)
+    first_segments = set(world.bucket.segment_names())
+    for _ in range(48):
+        world.step(300)
+        world.run(4)
+    assert first_segments.isdisjoint(world.bucket.segment_names())
+
+
+@pytest.mark.slow
+def test_idle_time_before_an_outage_can_be_recovered(world: Simulation) -> None:
+    record(world)
+    pass_a_moment(world)
+    world.run(10, seconds=20)
+    target, spec = {"time": timestamp(world.now - timedelta(seconds=60))}, world.user.specs["EtcdCluster", "a"]
+    world.faults.outage("a")
+    world.run(3)
+    lose_cluster(world)
+    world.faults.end_all()
+    world.user.restore("a-back", FROM_STORE, recoveryTarget=target, newCluster={"name": "a", "spec": spec})
+    world.settle()
+    assert world.phase(*RESTORE) == "Completed"
+
+
+def damage_last_writes(world: Simulation) -> None:
+    segments = {name: Segment.parse(name.partition("/")[2]) for name in world.bucket.segment_names()}
+    names = [name for name, item in segments.items() if item and item.span.first_revision <= item.span.last_revision]
+    world.bucket.damage(names[-1])
+
+
+def test_damage_that_a_restore_finds_ends_the_window(world: Simulation) -> None:
+    record(world)
+    world.run(12)
+    damage_last_writes(world)
+    damaged_at = timestamp(world.now)
+    target, _ = pass_a_moment(world)
+    assert restore(world, target) == "Failed"
+    world.run(20, seconds=20)
+    wait_until_recording(world)
+    assert windows(world)[-1]["start"] > damaged_at
+
+
+def test_failed_test_ends_the_window_at_once(world: Simulation) -> None:
+    record(world, verify="Restore")
+    pass_a_moment(world)
+    damage_last_writes(world)
+    damaged_at = timestamp(world.now)
+    world.wait_for_scheduled_backups(1)
+    world.run(3, seconds=20)
+    assert reason(world, *SCHEDULE) == "ReplayTestFailed"
+    assert windows(world)[-1]["start"] > damaged_at

@@ -123,6 +123,10 @@ class ObjectStore:
     def segment_names(self) -> Sequence[str]:
         return [name for name in self._objects if "/" in name]
 
+    def lose_all_objects(self) -> None:
+        self._objects.clear()
+        self.backups.clear()
+
     def damage(self, name: str) -> None:
         self._objects[name] += b"?"
 

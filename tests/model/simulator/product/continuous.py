@@ -65,7 +65,7 @@ class SteppedRecorder(Recorder):
         if data is not None:
             with suppress(EtcdError):
                 self._receive(data, compacted)
-        elif self._cutter and self._cutter.has_unsaved_revisions:
+        elif self._cutter:
             self._cutter.flush(self._now_ms())
         self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
         self.was_connected = data is not None
@@ -197,7 +197,7 @@ class Replays:
             "datetime": clock,
             "check_node_space": lambda *_: None,
             "write_identity": lambda _: None,
-            "read_revision": lambda path: self._bucket.content_of(path.read_bytes()).revision,
+            "read_position": lambda path: prepare.Position(self._bucket.content_of(path.read_bytes()).revision, 0),
             "wait_for_next_segment": wait_for_next_segment,
         }
         with (

@@ -75,6 +75,8 @@ class Jobs:
         self._bucket = bucket
         #: Whether running pods make no progress.
         self.hang = False
+        #: How often a failing container without a Job runs before the operator sees it.
+        self.attempts_per_step = 1
         #: What a hanging pod answers when the operator asks for its progress.
         self.hang_response: BackupProgress | NoProgress = NoProgress.SILENT
         #: Whether etcd sends snapshots, but is too slow to list its keys.
@@ -89,8 +91,9 @@ class Jobs:
         for job in self._store.all("Job"):
             if not is_terminating(job) and not job.get("status", {}).get("conditions"):
                 self._sync(job)
-        for pod in self._store.all("Pod", {PURPOSE_LABEL: Purpose.STORE}):
-            self._run_store_pod(pod)
+        for _ in range(self.attempts_per_step):
+            for pod in self._store.all("Pod", {PURPOSE_LABEL: Purpose.STORE}):
+                self._run_store_pod(pod)
 
     def _run_store_pod(self, pod: Manifest) -> None:
         """Run a pod that has no Job. Its container restarts until it succeeds."""

@@ -14,7 +14,7 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
 from etcd_operator.controllers.schedule.resources import liveness_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
-from etcd_operator.core.backup.store_access import store_url
+from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
 from support.schedules import NOW, backup_series, make_backup, schedule_observation
@@ -30,14 +30,15 @@ def recording_until(revision: int, *backups: BackupRecord) -> Observation:
     status = {"clusterID": "e1", "bootstrap": {"clusterID": "e1", "id": "d1"}, "endpoints": {"client": "http://a:2379"}}
     return replace(
         observed,
-        backups=tuple(replace(backup, store_url=store_url(observed.schedule.spec.store)) for backup in backups),
+        backups=tuple(replace(backup, store=store_identity(observed.schedule.spec.store)) for backup in backups),
         cluster=EtcdClusterStatus.model_validate(status),
         recorder=RecorderState(report=report, recording=recording),
     )
 
 
 @pytest.mark.parametrize(
-    ("base_revision", "revision", "is_due"), [(100, 300_099, False), (100, 300_100, True), (99, 200, True)]
+    ("base_revision", "revision", "is_due"),
+    [(400_000, 699_999, False), (400_000, 700_000, True), (100, 199, False), (100, 200, True), (99, 101, True)],
 )
 def test_extra_base_follows_a_gap_or_many_revisions(base_revision: int, revision: int, is_due: bool) -> None:
     assert bool(find_extra_base(recording_until(revision, make_backup(revision=base_revision)))) == is_due

@@ -90,7 +90,7 @@ def test_invalid_revisions_affect_only_the_period_between_their_bases() -> None:
 def test_target_in_two_timelines_is_ambiguous() -> None:
     bases = [base(5, 2), base(6, 62, timeline="ns.b")]
     stored = recording(span(1, 30, 0, 50), span(1, 30, 60, 70, timeline="ns.b"))
-    assert "Name the backup" in choice(Target(revision=20), bases, stored)
+    assert "Several etcd clusters" in choice(Target(revision=20), bases, stored)
     assert choice(Target(time=at(65)), bases, stored) == "b6"
 
 

@@ -11,8 +11,8 @@ from etcd_operator.core.backup.identity import is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import contents_of
 from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_scheduled_time, scheduled_name
-from etcd_operator.core.backup.store_access import store_url
-from etcd_operator.core.kube.names import GROUP, REPLACES_ANNOTATION, Manifest
+from etcd_operator.core.backup.store_access import store_identity
+from etcd_operator.core.kube.names import GROUP, PRUNE_SEGMENTS, REPLACES_ANNOTATION, Manifest
 
 #: Limits the names read from `REPLACES_ANNOTATION` to bound memory use. Anyone who can edit a backup can set it.
 _MAX_REPLACED_BACKUPS = 100
@@ -81,7 +81,10 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         locked_until=status.locked_until,
         completed_at=status.completed_at,
         is_extra=is_extra_base(metadata.name),
-        store_url=store_url(etcd_backup.spec.store),
+        has_released_segments=PRUNE_SEGMENTS in metadata.annotations,
+        store=store_identity(etcd_backup.spec.store),
+        recipients=etcd_backup.spec.recipients,
+        etcd_version=status.etcd_version or "",
     )
 
 

@@ -12,15 +12,16 @@ from etcd_operator.controllers.schedule.resources import (
     recorder_policy,
     recorder_policy_name,
 )
-from etcd_operator.controllers.schedule.state.observation import Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import (
+    base_of,
     client_url,
-    current_base,
     current_span,
     recovery_windows,
     should_record,
 )
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.continuous.segments import Recording, Span
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
@@ -99,9 +100,11 @@ def _describe_obstacle(observed: Observation) -> str:
 
 
 def find_extra_base(observed: Observation) -> Run | None:
-    """Return the backup that the recorded revisions need: on a new timeline, after a gap, or after many revisions."""
-    span, base = current_span(observed), current_base(observed)
-    if span is None or observed.running_backups or (base and span.last_revision - base.revision < MAX_REPLAY_REVISIONS):
+    """Return a backup to take if the recorded revisions have no sufficient base."""
+    span = current_span(observed)
+    if span is None or observed.running_backups:
+        return None
+    if any(_is_sufficient(observed, backup, span) for backup in observed.base_backups):
         return None
     last = observed.backups[-1] if observed.backups else None
     # Retention keeps a backup that is stored but corrupt or unverified. Repeating it at a fixed rate fills the store.
@@ -113,6 +116,17 @@ def find_extra_base(observed: Observation) -> Run | None:
     if last and is_repeated and observed.at - last.created_at < EXTRA_BASE_INTERVAL:
         return None
     return Run(scheduled_at=observed.at, is_extra=True)
+
+
+def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> bool:
+    """Whether a short replay from this backup reaches the present, and needs only the present keys."""
+    base, recording = base_of(observed, backup), observed.recorder.recording or Recording()
+    is_reachable = (
+        base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
+    )
+    # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
+    is_recent = span.last_revision - base.revision < min(base.revision, MAX_REPLAY_REVISIONS)
+    return is_reachable and is_recent and set(backup.recipients) == set(observed.schedule.spec.recipients)
 
 
 def find_recording_problem(observed: Observation) -> Problem | None:

@@ -72,13 +72,25 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
     return tuple(record for record in expired if record not in needed)
 
 
-def first_needed_revision(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> int | None:
-    """Return the revision from which the timeline of a deleted backup still needs segments. None deletes none."""
+def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> tuple[Step, ...]:
+    """Delete one of the `deleted` backups, with the segments that no remaining base needs."""
     schedule = observed.schedule
     if not (schedule.spec.continuous.enabled or schedule.status.recovery_windows):
-        return None
-    remaining = (backup for backup in observed.good_backups if backup not in deleted)
-    return min((backup.revision for backup in remaining if backup.cluster_id == record.cluster_id), default=None)
+        return delete_backup(record)
+    remaining = [item for item in observed.good_backups if item.cluster_id == record.cluster_id and item not in deleted]
+    bases = [item for item in remaining if not item.has_released_segments]
+    # A reference outlives its period only for comparisons. It would keep all later segments forever.
+    references = observed.succession.references
+    outlived = [item for item in bases if item.name in references and item.revision < record.revision]
+    first_needed = min((item.revision for item in bases if item not in outlived), default=None)
+    if first_needed is None:
+        return delete_backup(record)
+    body = {"metadata": {"annotations": {PRUNE_SEGMENTS: str(first_needed)}}}
+    releases = (
+        MergePatch(kind="EtcdBackup", name=item.name, resource_version=item.resource_version, body=body)
+        for item in outlived
+    )
+    return *releases, *delete_backup(record, first_needed)
 
 
 def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tuple[Step, ...]:
@@ -87,7 +99,7 @@ def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tupl
     `spec.deletionPolicy` changes to Delete only now, so that deleting the namespace by mistake keeps stored data.
 
     Args:
-        first_needed: The result of `first_needed_revision`.
+        first_needed: The segments that end before this revision are deleted too.
     """
     delete = Delete(kind="EtcdBackup", name=record.name, uid=record.uid)
     if record.pending or (record.deletion_policy == "Delete" and STORED_BACKUP_FINALIZER in record.finalizers):

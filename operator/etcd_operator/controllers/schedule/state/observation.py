@@ -8,11 +8,12 @@ from zlib import crc32
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.backup.store_access import store_url
+from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording
+from etcd_operator.core.etcd.model import version_key
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.core.kube.warning_events import WarningEvent
@@ -44,6 +45,8 @@ class BackupRecord:
         message: The backup's status message.
         locked_until: The store refuses to delete the backup before this time.
         is_extra: Continuous backup needed it as a base. It is not a run of the timetable.
+        has_released_segments: Retention has deleted the segments that follow it.
+        store: See `store_identity`.
     """
 
     name: str
@@ -73,7 +76,10 @@ class BackupRecord:
     locked_until: datetime | None = None
     completed_at: datetime | None = None
     is_extra: bool = False
-    store_url: str = ""
+    has_released_segments: bool = False
+    store: str = ""
+    recipients: tuple[str, ...] = ()
+    etcd_version: str = ""
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
 
@@ -162,9 +168,10 @@ class Observation:
 
     @property
     def base_backups(self) -> tuple[BackupRecord, ...]:
-        """The good backups in the schedule's present store. A replay reads only that store."""
-        url = store_url(self.schedule.spec.store)
-        return tuple(backup for backup in self.good_backups if backup.store_url == url)
+        """The good backups that a replay can use: in the present store, and not from a later minor version."""
+        store, version = store_identity(self.schedule.spec.store), version_key(self.cluster.version or "")[:2]
+        stored = (item for item in self.good_backups if item.store == store and not item.has_released_segments)
+        return tuple(item for item in stored if not version or version_key(item.etcd_version)[:2] <= version)
 
     @property
     def last_good(self) -> BackupRecord | None:

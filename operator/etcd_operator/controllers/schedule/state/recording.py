@@ -1,11 +1,14 @@
 """Combines the recorder's report with the schedule's backups into what can be recovered."""
 
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
+from itertools import pairwise
 
 from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.core.continuous.segments import Recording, Span, cluster_id_of, from_milliseconds, timeline_of
+from etcd_operator.core.continuous.segments import Span, cluster_id_of, from_milliseconds, timeline_of, to_milliseconds
 from etcd_operator.core.continuous.windows import Base, Window, find_windows
 
 #: How far beyond its interval the recorder may be behind before it counts as stopped. This covers an election, a
@@ -49,15 +52,6 @@ def bases(observed: Observation) -> list[Base]:
     return [base_of(observed, backup) for backup in observed.base_backups]
 
 
-def current_base(observed: Observation) -> Base | None:
-    """Return the latest base from which a replay reaches the present, or None."""
-    span, recording = current_span(observed), observed.recorder.recording or Recording()
-    if span is None:
-        return None
-    related = (base for base in reversed(bases(observed)) if base.timeline == span.timeline)
-    return next((base for base in related if recording.reach(base.timeline, base.revision) >= span.last_revision), None)
-
-
 def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
     """Return the value of `status.recoveryWindows`."""
     recording, span = observed.recorder.recording, current_span(observed)
@@ -65,22 +59,40 @@ def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
         return tuple(
             filter(None, (_keep(observed, window) for window in observed.schedule.status.recovery_windows or ()))
         )
+    recording = replace(recording, invalid=(*recording.invalid, *_failed_test_spans(observed)))
     windows = find_windows(bases(observed), recording.with_spans([span] if span else []))
     return tuple(
         RecoveryWindow(
             cluster_id=cluster_id_of(window.timeline),
             start=window.start,
             end=None if span and _grows_with(window, span) else window.end,
-            after_hibernation=_follows_hibernation(observed, window) or None,
+            after_hibernation=_follows_hibernation(observed, window, windows) or None,
         )
         for window in windows[-MAX_RECOVERY_WINDOWS:]
     )
 
 
-def _follows_hibernation(observed: Observation, window: Window) -> bool:
+def _failed_test_spans(observed: Observation) -> Iterator[Span]:
+    """Yield what the last replay test has marked as invalid. The recorder finds that marker only minutes later."""
+    test = observed.schedule.status.last_replay_test
+    for first, second in pairwise(observed.base_backups):
+        if test and test.error and test.backup == second.name:
+            yield Span(
+                timeline=base_of(observed, first).timeline,
+                first_revision=first.revision + 1,
+                last_revision=second.revision,
+                since_ms=to_milliseconds(first.created_at),
+            )
+
+
+def _follows_hibernation(observed: Observation, window: Window, windows: Sequence[Window]) -> bool:
+    """Whether this is the first window after a hibernation. A later gap has another cause."""
     resumed_at, reported = observed.cluster.resumed_at, observed.schedule.status.recovery_windows or ()
-    is_known = any(earlier.after_hibernation and earlier.start == window.start for earlier in reported)
-    return is_known or (resumed_at is not None and abs(window.start - resumed_at) < MAX_RESUME_DELAY)
+    if any(earlier.after_hibernation and earlier.start == window.start for earlier in reported):
+        return True
+    if resumed_at is None or abs(window.start - resumed_at) >= MAX_RESUME_DELAY:
+        return False
+    return window == next((item for item in windows if item.end >= resumed_at), None)
 
 
 def _grows_with(window: Window, span: Span) -> bool:
