@@ -119,8 +119,7 @@ async def _with_search(kube: Kube, images: AgentImage, observed: Observation) ->
     else:
         search = replay_run(restore, source, observed.cluster)
     search = await observe_store_run(kube, images, search)
-    replaced = observed.cluster if restore.spec.cluster_ref and location and not location.name else None
-    return replace(observed, search=search, source=found_source(search, replaced, observed.at))
+    return replace(observed, search=search, source=found_source(restore, search, observed.cluster, observed.at))
 
 
 def _needs_pod(restore: EtcdRestore) -> bool:

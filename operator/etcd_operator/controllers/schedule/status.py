@@ -177,9 +177,12 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
 def _describe_pause(observed: Observation) -> str:
     last, namespace = observed.good_backups[-1], observed.schedule.metadata.namespace
     retry = "" if last.contents.key_ages else "The next backup tries again to read the key ages. "
+    held, cause = observed.succession.held, HOLD_EXPLANATION
+    if all(backup.has_segments and backup.keys == 0 for backup in held):
+        cause = "Keys were written and deleted in between. Only the segments have them, so restore to a time."
     return (
         f"Retention is paused, and restores by scheduleRef fail, because {describe_backups([last.contents])} may lack "
-        f"the data of {describe_backups(observed.succession.held)}. {HOLD_EXPLANATION} {retry}"
+        f"the data of {describe_backups(held)}. {cause} {retry}"
         "If data was lost, restore a backup by name. To let the earlier backups expire, run: "
         f"kubectl annotate -n {namespace} etcdbackup {last.name} {ACCEPT_DATA}={last.cluster_id}"
     )

@@ -40,6 +40,8 @@ class Contents:
     is_confirmed: bool = True
     #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
     history: frozenset[str] = frozenset()
+    #: Continuous backup records the writes that follow it. They expire together with it.
+    has_segments: bool = False
 
     def continues(self, earlier: "Contents") -> bool:
         """Return whether this backup's data is known to descend from that of the earlier backup."""
@@ -58,6 +60,11 @@ class Contents:
     def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
         """Return whether this backup is known to have less than `fraction` of the other's keys."""
         return self.keys is not None and other.keys is not None and self.keys < fraction * other.keys
+
+    def has_lost_recorded_keys(self, earlier: "Contents") -> bool:
+        """Return whether both backups are empty, although the segments between them have keys."""
+        has_writes = self.cluster_id == earlier.cluster_id and (self.revision or 0) > (earlier.revision or 0)
+        return earlier.has_segments and has_writes and self.keys == earlier.keys == 0
 
     def has_replaced_keys(self, earlier: "Contents") -> bool:
         """Return whether most keys of the earlier backup appear to be deleted, however many were created since."""
@@ -159,7 +166,8 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
         is_still_collapsed = has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)
         is_replaced = backup.cluster_id in related_ids and latest.has_replaced_keys(backup)
         may_be_replaced = latest.key_ages is None and backup is not latest and backup.keys != 0
-        if is_unrelated or is_still_collapsed or is_replaced or may_be_replaced:
+        is_only_recorded = smallest_since_restore.has_lost_recorded_keys(backup)
+        if is_unrelated or is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded:
             held.append(backup)
         if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)

@@ -600,3 +600,40 @@ def test_failed_test_ends_the_window_at_once(world: Simulation) -> None:
     world.run(3, seconds=20)
     assert reason(world, *SCHEDULE) == "ReplayTestFailed"
     assert windows(world)[-1]["start"] > damaged_at
+
+
+@pytest.mark.parametrize("cluster", [{"is_empty": True}], indirect=True)
+def test_wipe_before_any_backup_has_data_keeps_the_segments(world: Simulation) -> None:
+    record(world, keep_last=1)
+    world.user.fill("a", 100)
+    world.run(3)
+    target, expected = {"time": timestamp(world.now)}, keys(world)
+    world.run(3)
+    world.user.delete_all_keys("a")
+    world.wait_for_scheduled_backups(2)
+    assert {backup.manifest.keys for backup in world.bucket.backups.values()} == {0}
+    assert reason(world, *SCHEDULE) == "RetentionPaused"
+    assert "segments" in world.status(*SCHEDULE)["message"]
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+    world.run(30, seconds=5)
+    wait_until_recording(world)
+
+
+@pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
+@pytest.mark.sampled(every=2)
+def test_latest_point_is_refused_after_a_restore_that_was_not_recorded(world: Simulation, source: Manifest) -> None:
+    record(world)
+    base = world.status(*SCHEDULE)["lastBackup"]["name"]
+    target, _ = pass_a_moment(world)
+    world.run(12)
+    abandoned = keys(world)
+    world.user.edit(*SCHEDULE, suspend=True)
+    assert restore(world, target) == "Completed"
+    world.user.fill("a", 5)
+    expected = keys(world)
+    assert restore(world, {"latest": True}, source, name="a-again") == "Failed"
+    assert keys(world) == expected
+    assert "from.backupRef" in world.status("EtcdRestore", "a-again")["message"]
+    assert restore(world, {"latest": True}, {"backupRef": {"name": base}}, name="a-named") == "Completed"
+    assert keys(world) == abandoned

@@ -9,6 +9,7 @@ from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.restore_history import former_cluster_ids
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import (
     STORE_POD_POLL_SECONDS,
@@ -56,22 +57,14 @@ def _target_spec(restore: EtcdRestore, cluster: EtcdCluster | None) -> EtcdClust
         return EtcdClusterSpec()
 
 
-def found_source(search: StoreRun, replaced: EtcdCluster | None, now: datetime) -> RestoreSource | Problem:
-    """Return the backup that the pod has selected or produced, or why there is none.
-
-    Args:
-        replaced: The EtcdCluster whose data the restore replaces, if the user has named only a store.
-    """
+def found_source(
+    restore: EtcdRestore, search: StoreRun, cluster: EtcdCluster | None, now: datetime
+) -> RestoreSource | Problem:
+    """Return the backup that the pod has selected or produced, or why there is none."""
     store, result = search.task.store, search.result
     if isinstance(result, Succeeded) and (manifest := result.result):
-        if replaced and not _is_backup_of(manifest, replaced):
-            message = (
-                f"No data was restored. Backup {manifest['replayed_from'] or manifest['name']} is from "
-                f"{manifest['namespace']}/{manifest['cluster']}, and unrelated to the data of EtcdCluster "
-                f"{replaced.metadata.name}. Check the store's prefix or path. To use that backup, create another "
-                "EtcdRestore with location.name."
-            )
-            return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
+        if cluster and restore.spec.cluster_ref and (doubt := _describe_doubt(restore, manifest, cluster)):
+            return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=sentences("No data was restored.", doubt))
         return restore_source_in(store, manifest)
     if isinstance(search.task, ReplayPod):
         return recovered_source(search, now)
@@ -86,6 +79,28 @@ def found_source(search: StoreRun, replaced: EtcdCluster | None, now: datetime) 
         transient=not cause,
         requeue_after=STORE_POD_POLL_SECONDS,
     )
+
+
+def _describe_doubt(restore: EtcdRestore, manifest: Mapping[str, Any], replaced: EtcdCluster) -> str:
+    """Return why a backup that the user has not named should not replace the cluster's data, or ""."""
+    source, target = restore.spec.from_, restore.spec.recovery_target
+    backup = manifest["replayed_from"] or manifest["name"]
+    if source.backup_ref or (source.location and source.location.name):
+        return ""
+    if source.location and not _is_backup_of(manifest, replaced):
+        return (
+            f"Backup {backup} is from {manifest['namespace']}/{manifest['cluster']}, and unrelated to the data of "
+            f"EtcdCluster {replaced.metadata.name}. Check the store's prefix or path. To use that backup, create "
+            "another EtcdRestore with location.name."
+        )
+    # The store does not show a restore that happened while nothing was recorded.
+    if target and target.latest and manifest["cluster_id"] in former_cluster_ids(replaced.status.restore_history or ()):
+        return (
+            f"The recording ends at {manifest['started_at']}, and EtcdCluster {replaced.metadata.name} was restored or "
+            f"recovered after that. To return to the end of that recording, create another EtcdRestore with {backup} "
+            "in from.backupRef or from.location.name."
+        )
+    return ""
 
 
 def _is_backup_of(manifest: Mapping[str, Any], cluster: EtcdCluster) -> bool:

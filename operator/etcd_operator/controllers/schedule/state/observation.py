@@ -1,6 +1,6 @@
 """The observed state of an EtcdBackupSchedule, which is the only input to its rules and status."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Literal
 from zlib import crc32
@@ -201,7 +201,9 @@ class Observation:
         recreated = [backup for backup in backups if backup.recreated]
         if recreated and not recreated[-1].completed:
             names.add(recreated[-1].name)
-        return compare_backups([backup.contents for backup in backups if backup.name in names])
+        has_segments = self.schedule.spec.continuous.enabled or bool(self.schedule.status.recovery_windows)
+        contents = (backup.contents for backup in backups if backup.name in names)
+        return compare_backups([replace(item, has_segments=has_segments) for item in contents])
 
     @property
     def running_backups(self) -> tuple[BackupRecord, ...]:
