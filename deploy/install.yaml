@@ -3578,7 +3578,7 @@ spec:
                         type: boolean
                       revision:
                         description: Recover all writes up to and including this etcd revision.
-                        maximum: 4611686018427388000
+                        maximum: 9007199254740992
                         minimum: 1
                         type: integer
                       time:
@@ -7518,7 +7518,7 @@ spec:
                     type: boolean
                   revision:
                     description: Recover all writes up to and including this etcd revision.
-                    maximum: 4611686018427388000
+                    maximum: 9007199254740992
                     minimum: 1
                     type: integer
                   time:

@@ -51,7 +51,8 @@ class RecoveryTarget(ApiModel):
 
     time: Time | None = None
     """Recover all writes up to this time, such as 2026-01-31T14:02:00Z."""
-    revision: Annotated[int, Field(ge=1, le=2**62)] | None = None
+    # Helm and the API server read the limit as a float, which is exact up to this value.
+    revision: Annotated[int, Field(ge=1, le=2**53)] | None = None
     """Recover all writes up to and including this etcd revision."""
     latest: bool | None = None
     """Set to true to recover all writes that were recorded."""

@@ -558,7 +558,7 @@ spec:
                       description: Recover all writes up to and including this etcd revision.
                       type: integer
                       minimum: 1
-                      maximum: 4611686018427387904
+                      maximum: 9007199254740992
                     latest:
                       description: Set to true to recover all writes that were recorded.
                       type: boolean
