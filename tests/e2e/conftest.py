@@ -44,13 +44,19 @@ def pytest_configure(config: pytest.Config) -> None:
     """Register the markers, because pytest rejects unknown ones."""
     config.addinivalue_line("markers", "e2e: requires a local cluster")
     config.addinivalue_line("markers", "alone: does not run concurrently with tests of other workers")
+    config.addinivalue_line("markers", "after_file(name): runs after that file, instead of waiting for time to pass")
+
+
+def _position(item: pytest.Item) -> int:
+    """Return the rank of the test's file, or that of the file which its `after_file` marker names."""
+    marker = item.get_closest_marker("after_file")
+    name = marker.args[0] if marker else item.path.name
+    return LONGEST_FILES.index(name) if name in LONGEST_FILES else len(LONGEST_FILES)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Run the longest files first, and mark every test in this directory as `e2e`."""
-    items.sort(
-        key=lambda item: LONGEST_FILES.index(item.path.name) if item.path.name in LONGEST_FILES else len(LONGEST_FILES)
-    )
+    items.sort(key=_position)
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)

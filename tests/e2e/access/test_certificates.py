@@ -1,12 +1,13 @@
 """Certificates are issued to clients, and certificates and CAs are replaced without disrupting members or clients.
 
-The last test needs CAs that have expired, which takes ten minutes. They age while the other tests run.
+The last test needs CAs that have expired, which takes ten minutes. They age while other tests run.
 """
 
 import asyncio
 import base64
 import threading
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
@@ -299,23 +300,27 @@ def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, sho
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AgingCluster:
-    """A paused cluster, with its identity and its CA certificates by side from before the pause."""
+    """A paused cluster, with its identity and its CA certificates by side from before the pause.
+
+    Closing `namespace` deletes it.
+    """
 
     etcd: Etcd
     identity: object
     cas: dict[str, bytes]
+    namespace: ExitStack
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def aging(installed: Cluster) -> Iterator[AgingCluster]:
-    with fresh_namespace(installed) as namespace:
-        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
+    with ExitStack() as namespace:
+        etcd = Etcd(cluster=installed, namespace=namespace.enter_context(fresh_namespace(installed)), name="a")
         etcd.create(tls={"caDuration": "10m", "caRenewBefore": "5m"})
         etcd.put("kept", "yes")
         cas = {side: etcd.secret(f"{side}-ca")["tls.crt"] for side in ("client", "peer")}
         before = identity(etcd)
         etcd.patch({"spec": {"paused": True, "tls": {"caDuration": "1000h"}}})
-        yield AgingCluster(etcd=etcd, identity=before, cas=cas)
+        yield AgingCluster(etcd=etcd, identity=before, cas=cas, namespace=namespace)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -324,8 +329,12 @@ def start_aging_early(request: pytest.FixtureRequest) -> None:
         request.getfixturevalue("aging")
 
 
-def test_cas_that_expired_while_paused_are_replaced_immediately(aging: AgingCluster) -> None:
+@pytest.mark.after_file("test_binding.py")
+def test_cas_that_expired_while_paused_are_replaced_immediately(
+    aging: AgingCluster, request: pytest.FixtureRequest
+) -> None:
     """All TLS connections fail after expiry, so the operator must not wait for healthy members."""
+    request.addfinalizer(aging.namespace.close)
     etcd, before, old = aging.etcd, aging.identity, aging.cas
     expired = max(inspect(certificate).not_after for certificate in old.values())
     threading.Event().wait((expired - datetime.now(UTC)).total_seconds() + 5)
