@@ -135,9 +135,8 @@ def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, oper
     egress = [allow_to(pods(labels), CLIENT_PORT) for labels in (proxy_selector(name), selector_labels(name))]
     if schedule.spec.store.volume is None:
         egress.append(allow_object_store(cluster.access))
-    spec = policy_spec(selector, ingress=ingress, egress=[*egress, *allow_dns()])
-    if not may_have_egress_rules(schedule, cluster):
-        spec = {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress}
+    egress += allow_dns()
+    spec = policy_spec(selector, ingress=ingress, egress=egress if may_have_egress_rules(schedule, cluster) else None)
     metadata = {**_metadata(schedule, cluster), "name": recorder_policy_name(schedule)}
     return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
 

@@ -13,8 +13,13 @@ NAMESPACE_NAME = "kubernetes.io/metadata.name"
 _DNS_PORT = 53
 
 
-def policy_spec(selector: Manifest, *, ingress: Sequence[Manifest], egress: Sequence[Manifest]) -> Manifest:
-    """Build the spec of a policy that allows only these rules for the pods of the label selector."""
+def policy_spec(selector: Manifest, *, ingress: Sequence[Manifest], egress: Sequence[Manifest] | None) -> Manifest:
+    """Build the spec of a policy that allows only these rules for the pods of the label selector.
+
+    An empty `egress` denies all egress. None leaves egress to the other policies of the namespace.
+    """
+    if egress is None:
+        return {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": list(ingress)}
     return {
         "podSelector": selector,
         "policyTypes": ["Ingress", "Egress"],

@@ -41,9 +41,7 @@ def build_job_policy(observed: Observation, job: Manifest, operator_namespace: s
         egress.append(allow_object_store(access))
     ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
     selector = {"matchLabels": {JOB_NAME_LABEL: job["metadata"]["name"]}}
-    spec = policy_spec(selector, ingress=ingress, egress=egress)
-    if _leaves_egress_to_namespace(observed):
-        spec = {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress}
+    spec = policy_spec(selector, ingress=ingress, egress=None if _leaves_egress_to_namespace(observed) else egress)
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",

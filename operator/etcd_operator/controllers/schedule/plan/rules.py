@@ -74,8 +74,7 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
 
 def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> tuple[Step, ...]:
     """Delete one of the `deleted` backups, with the segments that no remaining base needs."""
-    schedule = observed.schedule
-    if not (schedule.spec.continuous.enabled or schedule.status.recovery_windows):
+    if not observed.has_segments:
         return delete_backup(record)
     remaining = [item for item in observed.good_backups if item.cluster_id == record.cluster_id and item not in deleted]
     bases = [item for item in remaining if not item.has_released_segments]

@@ -136,6 +136,11 @@ class Observation:
         return self.schedule.spec.suspend or self.cluster.is_down_for_hibernation
 
     @property
+    def has_segments(self) -> bool:
+        """Whether continuous backup records, or has left something to recover."""
+        return self.schedule.spec.continuous.enabled or bool(self.schedule.status.recovery_windows)
+
+    @property
     def jitter(self) -> timedelta:
         """A fixed delay of 0 to 59 seconds after each scheduled time, derived from the schedule's UID.
 
@@ -201,9 +206,8 @@ class Observation:
         recreated = [backup for backup in backups if backup.recreated]
         if recreated and not recreated[-1].completed:
             names.add(recreated[-1].name)
-        has_segments = self.schedule.spec.continuous.enabled or bool(self.schedule.status.recovery_windows)
         contents = (backup.contents for backup in backups if backup.name in names)
-        return compare_backups([replace(item, has_segments=has_segments) for item in contents])
+        return compare_backups([replace(item, has_segments=self.has_segments) for item in contents])
 
     @property
     def running_backups(self) -> tuple[BackupRecord, ...]:
