@@ -10,11 +10,12 @@ import json
 import random
 import re
 import secrets
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import pytest
 from cryptography import x509
@@ -47,8 +48,8 @@ def record(directory: Path, test_id: str) -> Iterator[None]:
     directory.mkdir(parents=True, exist_ok=True)
     name = re.sub(r"[^\w.-]+", "_", test_id.removeprefix("tests/model/"))[:200]
     path = directory / f"{name}.{sha256(test_id.encode()).hexdigest()[:6]}.gz"
-    # Without a timestamp, equal recordings are equal files.
-    with gzip.GzipFile(path, "wb", compresslevel=1, mtime=0) as output, pytest.MonkeyPatch.context() as patch:
+    # The copies of a sweep write to the same file, so it has no buffer and is compressed afterward.
+    with tempfile.TemporaryFile(buffering=0) as output, pytest.MonkeyPatch.context() as patch:
         _remove_randomness(patch)
         for method in KUBERNETES_WRITES:
             patch.setattr(StoreKube, method, _recorded(output, getattr(StoreKube, method)))
@@ -57,9 +58,12 @@ def record(directory: Path, test_id: str) -> Iterator[None]:
         patch.setattr(Operator, "_emit", _recorded(output, Operator._emit))
         patch.setattr(Operator, "run", _with_recorded_result(output, Operator.run))
         yield
+        output.seek(0)
+        # Without a timestamp, equal recordings are equal files.
+        path.write_bytes(gzip.compress(output.read(), compresslevel=1, mtime=0))
 
 
-def _recorded(output: gzip.GzipFile, method: Callable[..., Any]) -> Callable[..., Any]:
+def _recorded(output: IO[bytes], method: Callable[..., Any]) -> Callable[..., Any]:
     signature = inspect.signature(method)
 
     def call(*arguments: object, **options: object) -> object:
@@ -71,7 +75,7 @@ def _recorded(output: gzip.GzipFile, method: Callable[..., Any]) -> Callable[...
     return call
 
 
-def _with_recorded_result(output: gzip.GzipFile, run: Callable[..., list[str]]) -> Callable[..., list[str]]:
+def _with_recorded_result(output: IO[bytes], run: Callable[..., list[str]]) -> Callable[..., list[str]]:
     def call(operator: Operator, *arguments: object, **options: object) -> list[str]:
         writes = run(operator, *arguments, **options)
         result = "failed" if operator.has_failed else operator.result

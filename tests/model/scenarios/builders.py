@@ -1,9 +1,11 @@
 """Builders, run loops and fault injection for simulator scenarios."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from model.simulator.operator import Fault
+from model.simulator.sweep import sweep_writes
 from model.simulator.world import World
 
 TLS_OFF = {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}}
@@ -43,16 +45,19 @@ def run(world: World, seconds: int, until: Callable[[], bool] = lambda: False) -
     return writes
 
 
-def inject_fault_at(world: World, nth: int, fault: Fault) -> bool:
-    """Inject the fault at the nth write from now. Return False if the operator makes fewer writes."""
-    left = nth
-    for _ in range(40):
-        written = len(world.reconcile({left: fault}))
-        if written >= left:
-            return True
-        left -= written
-        world.tick()
-    return False
+@contextmanager
+def fault_at_any_write(world: World, fault: Fault, *, min_writes: int = 1, limit: int = 99) -> Iterator[None]:
+    """Run the block after the fault, once for each write of the next 40 reconciles, and once without a fault."""
+    with sweep_writes(world.operator, fault, limit=limit) as sweep:
+        for _ in range(40):
+            world.reconcile()
+            if sweep.is_injected:
+                break
+            world.tick()
+        else:
+            assert sweep.writes >= min_writes
+        sweep.is_stopped = True
+        yield
 
 
 def request_larger_volumes(world: World, *, expandable: bool) -> None:

@@ -40,9 +40,9 @@ class MigrationWorld(World):
         self.operator.restart()
         self.pods = MigrationPods(self.kubernetes, self.source, self._clock)
         self.kubernetes.sync_migration_pod = self.pods.sync
-        #: The writes of the migration controller, and the fault for the write with a given number, from 1.
+        #: The writes of the migration controller, and the fault that each of them gets.
         self.migration_writes: list[str] = []
-        self.fault_at: Callable[[int], Fault | None] = lambda number: None
+        self.fault: Fault | None = None
         #: Whether a control plane node is down.
         self.is_guest_node_down = False
         self.apply(target)
@@ -109,8 +109,7 @@ class MigrationWorld(World):
         self.tick(seconds)
 
     def reconcile_migration(self) -> list[str]:
-        done = len(self.migration_writes)
-        faults = {number: fault for number in range(1, 12) if (fault := self.fault_at(done + number))}
+        faults = dict.fromkeys(range(1, 12), self.fault) if self.fault else {}
         writes = self.operator.run(faults, key=MIGRATION)
         self.migration_writes += writes
         self.check()

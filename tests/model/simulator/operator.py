@@ -5,6 +5,7 @@ before or after any write to Kubernetes or etcd, which discards its in-memory st
 """
 
 import asyncio
+import selectors
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -30,7 +31,6 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Controller, Key, Result
 from etcd_operator.runtime.settings import Settings
-from model.profiles import PROFILE
 from model.simulator.etcd import Etcd
 from model.simulator.etcd_client import ModelClient
 from model.simulator.store import Propagation, Store
@@ -44,20 +44,6 @@ KEY = Key("EtcdCluster", "ns", "a")
 
 #: A fault injected at one write. With `between`, the write succeeds and Kubernetes and etcd run before the next one.
 Fault = Literal["crash before", "crash after", "fail before", "fail after", "between"]
-
-#: The first write at which each fault is injected when a sweep visits only every third write.
-_FIRST_FAULT_POSITION: dict[Fault, int] = {
-    "crash before": 1,
-    "crash after": 1,
-    "fail before": 2,
-    "fail after": 3,
-    "between": 2,
-}
-
-
-def fault_positions(fault: Fault) -> range:
-    """Return the numbers, from 1, of the writes at which a sweep injects the fault in the active profile."""
-    return range(1, 100) if PROFILE.every_write else range(_FIRST_FAULT_POSITION[fault], 100, 3)
 
 
 class Crashed(BaseException):
@@ -257,7 +243,8 @@ class Operator:
         self.clock_offset = timedelta()
         self._id_count = 0
         self._observed_version = -1
-        self._loop = asyncio.new_event_loop()
+        # A sweep forks the process. Unlike the default selector, this one has no state in the kernel.
+        self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
         self.events: list[str] = []
         #: How often the operator has read the metrics of a member.
         self.metrics_reads = 0

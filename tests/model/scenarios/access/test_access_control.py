@@ -1,6 +1,7 @@
 """etcd's users and roles follow the spec and the bindings, also if the operator crashes between any two writes."""
 
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import replace
 from typing import Any
 
@@ -15,11 +16,11 @@ from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, SERVING_LABEL,
 from etcd_operator.core.pki.inspection import inspect, signed_by
 from etcd_operator.runtime.controller import Key
 from model.scenarios.access.test_auth import commit, fail
-from model.scenarios.builders import condition, inject_fault_at, run, run_until
+from model.scenarios.builders import condition, fault_at_any_write, run, run_until
 from model.scenarios.builders_access import NAMES, bind, client, controlled
 from model.simulator.applied import Applied
 from model.simulator.etcd import Process
-from model.simulator.operator import Fault, fault_positions
+from model.simulator.operator import Fault
 from model.simulator.users import log_entry
 from model.simulator.world import World
 from support.manifests import secret_data
@@ -167,20 +168,14 @@ def test_members_restart_only_if_read_access_ends(world: World, after: list[Mani
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash before", "fail before", "fail after"])
 def test_revocation_survives_a_fault_at_any_write(fault: Fault) -> None:
-    for nth in fault_positions(fault):
-        world = World()
-        try:
-            apply(world, WEB, BATCH)
-            before = processes(world)
-            world.apply(controlled(BATCH))
-            was_injected = inject_fault_at(world, nth, fault)
+    with closing(World()) as world:
+        apply(world, WEB, BATCH)
+        before = processes(world)
+        world.apply(controlled(BATCH))
+        with fault_at_any_write(world, fault):
             world.settle()
             assert processes(world).isdisjoint(before)
             assert set(applied(world).users.users) == {"root", "batch"}
-        finally:
-            world.close()
-        if not was_injected:
-            return
 
 
 @pytest.mark.slow

@@ -8,9 +8,9 @@ import pytest
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.controller.finalizer import REBIND_GRACE_SECONDS
 from etcd_operator.core.kube.names import CLUSTER_ID, GROUP
-from model.scenarios.builders import condition, inject_fault_at, run, spec, steady_cluster
+from model.scenarios.builders import condition, fault_at_any_write, run, spec, steady_cluster
 from model.scenarios.builders_access import bind
-from model.simulator.operator import Fault, fault_positions
+from model.simulator.operator import Fault
 from model.simulator.store import Propagation
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations, is_terminating
@@ -156,16 +156,13 @@ def test_cluster_that_never_adopted_retained_claims_does_not_delete_them() -> No
 
 @pytest.mark.parametrize("fault", ["crash before", "crash after", "fail after"])
 def test_deletion_finishes_after_a_fault_at_any_write(fault: Fault) -> None:
-    for position in fault_positions(fault):
-        world = bound_cluster()
-        world.delete("EtcdCluster", "a", "Foreground")
-        run_without_operator(world)
-        world.delete("ApiServerBinding", "api")
-        was_injected = inject_fault_at(world, position, fault)
+    world = bound_cluster()
+    world.delete("EtcdCluster", "a", "Foreground")
+    run_without_operator(world)
+    world.delete("ApiServerBinding", "api")
+    with fault_at_any_write(world, fault):
         run_past_grace_period(world)
         assert not remaining_kinds(world)
-        if not was_injected:
-            break
 
 
 @pytest.mark.parametrize("propagation", ["Background", "Foreground"])

@@ -1,11 +1,13 @@
 """Downgrades that are canceled, or that meet other operations. See `test_operator_crashes` for the normal path."""
 
+from functools import partial
+
 import pytest
 
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import ETCD_VERSION
 from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
-from model.simulator.operator import fault_positions
+from model.simulator.sweep import is_swept, run_in_copy
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations
 
@@ -81,18 +83,21 @@ def test_member_is_replaced_during_downgrade(newer: str, older: str, downgraded:
 @pytest.mark.parametrize("fault", ["wipe", "cancel"])
 @pytest.mark.parametrize(("newer", "older"), PAIRS)
 def test_downgrade_survives_an_interruption_after_any_reconcile(newer: str, older: str, fault: str) -> None:
-    for reconciles in fault_positions("crash after"):
-        world = steady_cluster(version=newer)
-        request_downgrade(world, older)
-        run(world, reconciles)
-        is_complete = recorded_versions(world) == {older}
+    def interrupt(member: str) -> None:
         if fault == "wipe":
-            world.wipe(f"a-{reconciles // 2 % 3}")
+            world.wipe(member)
         else:
             world.apply(spec(version=newer))
         check(world, world.spec.version)
-        if is_complete:
-            return
+
+    world = steady_cluster(version=newer)
+    request_downgrade(world, older)
+    for reconciles in range(1, 100):
+        run(world, 1)
+        if is_swept(reconciles):
+            run_in_copy(partial(interrupt, f"a-{reconciles // 2 % 3}"), f"after {reconciles} reconciles")
+            if recorded_versions(world) == {older}:
+                return
     raise AssertionError("the downgrade did not complete")
 
 

@@ -7,8 +7,8 @@ import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.core.kube.names import Manifest
-from model.scenarios.builders import inject_fault_at, member_ids
-from model.simulator.operator import Fault, fault_positions
+from model.scenarios.builders import fault_at_any_write, member_ids
+from model.simulator.operator import Fault
 from model.simulator.world import CLAIM, World
 
 SPEC = {
@@ -108,24 +108,19 @@ def test_member_is_replaced_despite_repeated_operator_restarts(world: World) -> 
 @pytest.mark.parametrize("scenario", ["away", "gone"])
 def test_replacement_survives_a_fault_at_any_write(fault: Fault, scenario: str) -> None:
     """Run the scenario once for each write, with the fault at that write."""
-    for nth in fault_positions(fault):
-        world = World()
-        world.apply(EtcdClusterSpec.model_validate(SPEC))
-        world.settle()
-        before, node = member_ids(world), node_of(world, "a-1")
-        world.kubernetes.fail_node(node)
-        if scenario == "gone":
-            world.lose_node("a-1")
-        reached = inject_fault_at(world, nth, fault)
+    world = World()
+    world.apply(EtcdClusterSpec.model_validate(SPEC))
+    world.settle()
+    before, node = member_ids(world), node_of(world, "a-1")
+    world.kubernetes.fail_node(node)
+    if scenario == "gone":
+        world.lose_node("a-1")
+    with fault_at_any_write(world, fault, min_writes=10):
         run_seconds(world, 30)
-        assert world.steady_state_problem() is None, (nth, world.steady_state_problem())
+        assert world.steady_state_problem() is None
         assert {name for name, member in member_ids(world).items() if member != before[name]} == {"a-1"}
         world.settle()
-        world.close()
-        if not reached:
-            assert nth > 10
-            return
-    raise AssertionError("the cluster did not reach a steady state")
+    world.close()
 
 
 def directories(world: World, member: str) -> int:
@@ -225,20 +220,15 @@ def test_old_data_is_kept_if_retention_is_unlimited(world: World) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 def test_cleanup_survives_a_fault_at_any_write(fault: Fault) -> None:
-    for nth in fault_positions(fault):
-        world = World()
-        world.apply(EtcdClusterSpec.model_validate(SPEC))
-        world.settle()
-        replace_on_its_volume(world, "a-1")
-        world.apply(EtcdClusterSpec.model_validate({**SPEC, "healing": {"oldDataRetention": "0s"}}))
-        reached = inject_fault_at(world, nth, fault)
+    world = World()
+    world.apply(EtcdClusterSpec.model_validate(SPEC))
+    world.settle()
+    replace_on_its_volume(world, "a-1")
+    world.apply(EtcdClusterSpec.model_validate({**SPEC, "healing": {"oldDataRetention": "0s"}}))
+    with fault_at_any_write(world, fault, min_writes=3):
         world.settle()
         assert directories(world, "a-1") == 1
-        world.close()
-        if not reached:
-            assert nth > 3
-            return
-    raise AssertionError("the cluster did not reach a steady state")
+    world.close()
 
 
 def test_node_failure_during_cleanup_does_not_block_healing(world: World) -> None:

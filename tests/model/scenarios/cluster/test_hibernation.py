@@ -9,9 +9,9 @@ import pytest
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.state.applied.cluster import RESUME_GRACE_PERIOD
 from etcd_operator.core.pki.inspection import inspect
-from model.scenarios.builders import MEMORY, condition, inject_fault_at, run, spec, steady_cluster
+from model.scenarios.builders import MEMORY, condition, fault_at_any_write, run, spec, steady_cluster
 from model.scenarios.operations import OPERATIONS, change, run_to, status
-from model.simulator.operator import KEY, Fault, fault_positions
+from model.simulator.operator import KEY, Fault
 from model.simulator.world import CLAIM, World
 from support.fakes.upgrades import change_member_pod
 from support.manifests import secret_data
@@ -99,18 +99,14 @@ def test_hibernation_survives_a_crash_after_every_write(world: World) -> None:
 @pytest.mark.parametrize("mode", ["Enabled", "Disabled"])
 def test_request_can_be_reversed_after_a_fault_at_any_write(world: World, fault: Fault, mode: str) -> None:
     before = identity(world)
-    for nth in fault_positions(fault):
-        if mode == "Disabled":
-            hibernate(world)
-        change(world, hibernation=mode)
-        reached = inject_fault_at(world, nth, fault)
+    if mode == "Disabled":
+        hibernate(world)
+    change(world, hibernation=mode)
+    with fault_at_any_write(world, fault, min_writes=3):
         if mode == "Disabled":
             hibernate(world)
         resume(world)
         assert identity(world) == before
-        if not reached:
-            assert nth > 3
-            return
 
 
 def test_hibernated_cluster_costs_no_requests_and_is_polled_like_a_ready_one(world: World) -> None:

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.kube.names import MEMBER_STATE, RESTART
-from model.scenarios.builders import MEMORY, inject_fault_at, request_larger_volumes, spec, steady_cluster
+from model.scenarios.builders import MEMORY, fault_at_any_write, request_larger_volumes, spec, steady_cluster
 from model.scenarios.cluster.test_downgrade import request_downgrade, run_until_downgraded
 from model.scenarios.cluster.test_lifecycle import count_directories
-from model.simulator.operator import Fault, fault_positions
+from model.simulator.operator import Fault
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations
 
@@ -218,53 +218,38 @@ def test_operation_survives_a_fault_at_any_write(fault: Fault, name: str) -> Non
     "crash before" is omitted because it is equivalent to a crash after the previous write.
     """
     scenario = SCENARIOS[name]
-    for nth in fault_positions(fault):
-        world = steady_cluster(**scenario.spec)
-        recorded = world.cluster_id
-        scenario.change(world)
-        reached = inject_fault_at(world, nth, fault)
+    world = steady_cluster(**scenario.spec)
+    recorded = world.cluster_id
+    scenario.change(world)
+    with fault_at_any_write(world, fault, min_writes=scenario.min_writes):
         check(world, recorded)
         check_outcome(world, scenario)
-        if not reached:
-            assert nth > scenario.min_writes
-            return
-    raise AssertionError("the cluster did not reach a steady state")
 
 
 @pytest.mark.sampled(every=8)
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("scenario", ["bootstrapping", "adopting"])
 def test_bootstrap_and_adoption_survive_a_fault_at_any_write(fault: Fault, scenario: str) -> None:
-    for nth in fault_positions(fault):
-        world = World()
-        world.apply(spec(3, tls=True))
-        if scenario == "adopting":
-            world.settle()
-            world.delete("EtcdCluster", "a")
-            world.apply(spec(5, tls=True))
-        reached = inject_fault_at(world, nth, fault)
+    world = World()
+    world.apply(spec(3, tls=True))
+    if scenario == "adopting":
         world.settle()
-        assert count_directories(world) == world.size, f"initialized twice after {fault} write {nth}"
-        world.close()
-        if not reached:
-            assert nth > 15
-            return
-    raise AssertionError("the cluster did not reach a steady state")
+        world.delete("EtcdCluster", "a")
+        world.apply(spec(5, tls=True))
+    with fault_at_any_write(world, fault, min_writes=15):
+        world.settle()
+        assert count_directories(world) == world.size, "the cluster was initialized twice"
+    world.close()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("scenario", IN_MEMORY)
 def test_in_memory_replacement_survives_a_fault_at_any_write(fault: Fault, scenario: str) -> None:
-    for nth in fault_positions(fault):
-        world = steady_cluster(storage=MEMORY)
-        before, writes = world.cluster_id, set(world.acknowledged)
-        IN_MEMORY[scenario](world)
-        reached = inject_fault_at(world, nth, fault)
+    world = steady_cluster(storage=MEMORY)
+    before, writes = world.cluster_id, set(world.acknowledged)
+    IN_MEMORY[scenario](world)
+    with fault_at_any_write(world, fault, min_writes=4):
         check(world, before)
         assert writes < world.acknowledged
         assert not world.store.all(CLAIM)
-        if not reached:
-            assert nth > 4
-            return
-    raise AssertionError("the cluster did not reach a steady state")

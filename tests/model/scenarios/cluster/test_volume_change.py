@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from model.scenarios.builders import condition, inject_fault_at, member_ids, run, run_until, spec, steady_cluster
+from model.scenarios.builders import condition, fault_at_any_write, member_ids, run, run_until, spec, steady_cluster
 from model.simulator.etcd import Process
-from model.simulator.operator import Fault, fault_positions
+from model.simulator.operator import Fault
 from model.simulator.world import CLAIM, World
 
 FAST = {"storageClassName": "fast"}
@@ -38,13 +38,12 @@ def test_all_members_move_to_the_new_volumes(storage: dict[str, Any], policy: st
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after"])
 def test_change_of_the_class_survives_a_fault_at_any_write(fault: Fault) -> None:
-    for nth in fault_positions(fault)[:25]:
-        world = steady_cluster()
-        world.apply(spec(storage=FAST))
-        inject_fault_at(world, nth, fault)
+    world = steady_cluster()
+    world.apply(spec(storage=FAST))
+    with fault_at_any_write(world, fault, limit=25):
         world.settle()
         assert len(world.kubernetes.nodes.retained_volumes) == 3
-        world.close()
+    world.close()
 
 
 def test_class_that_provisions_nothing_touches_no_member_and_does_not_block_healing() -> None:

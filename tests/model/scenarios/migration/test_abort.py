@@ -11,8 +11,9 @@ from etcd_operator.controllers.migration.observe import Observer
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.names import OLD_DATA, Manifest
 from model.scenarios.builders_migration import CANCELABLE, migration_in
-from model.simulator.migration_world import KUBEADM, MigrationWorld
-from model.simulator.operator import Fault, fault_positions
+from model.simulator.migration_world import KUBEADM, MIGRATION, MigrationWorld
+from model.simulator.operator import Fault
+from model.simulator.sweep import sweep_writes
 
 RUNNING = {"running": {"startedAt": "2026-01-01T00:00:00Z"}}
 
@@ -66,7 +67,7 @@ def test_cancel_at_any_point_of_the_restore(delay: int) -> None:
 @pytest.mark.parametrize("fault", ["crash after", "fail after"])
 def test_abort_survives_a_fault_at_every_write(fault: Fault) -> None:
     world = migration_in("Verifying", kubeadm=KUBEADM)
-    world.fault_at = lambda number: fault
+    world.fault = fault
     world.set_spec(cutover=False)
     world.assert_aborted("Canceled")
 
@@ -74,14 +75,10 @@ def test_abort_survives_a_fault_at_every_write(fault: Fault) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash before", "fail before", "between"])
 def test_abort_survives_one_fault_at_any_write(fault: Fault) -> None:
-    for position in fault_positions(fault):
-        world = migration_in("Verifying", kubeadm=KUBEADM)
-        number = len(world.migration_writes) + position
-        world.fault_at = {number: fault}.get
+    world = migration_in("Verifying", kubeadm=KUBEADM)
+    with sweep_writes(world.operator, fault, key=MIGRATION):
         world.set_spec(cutover=False)
         world.assert_aborted("Canceled")
-        if len(world.migration_writes) < number:
-            return
 
 
 def test_second_attempt_after_a_rollback_completes() -> None:

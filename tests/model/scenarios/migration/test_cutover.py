@@ -6,8 +6,9 @@ from etcd_operator.api.binding import has_migration
 from etcd_operator.clients.kube.errors import Forbidden
 from model.scenarios.builders_access import bind
 from model.scenarios.builders_migration import checked_migration, migration_in
-from model.simulator.migration_world import KUBEADM, MigrationWorld
-from model.simulator.operator import Fault, fault_positions
+from model.simulator.migration_world import KUBEADM, MIGRATION, MigrationWorld
+from model.simulator.operator import Fault
+from model.simulator.sweep import sweep_writes
 
 FAULTS: tuple[Fault, ...] = ("crash before", "crash after", "fail before", "fail after", "between")
 
@@ -43,7 +44,7 @@ def test_deleting_a_completed_migration_keeps_the_fence_the_data_and_the_binding
 @pytest.mark.parametrize("fault", ["crash after", "fail after"])
 def test_cutover_survives_a_fault_at_every_write(fault: Fault) -> None:
     world = checked_migration(kubeadm=KUBEADM)
-    world.fault_at = lambda number: fault
+    world.fault = fault
     world.set_spec(cutover=True)
     world.assert_completed()
     assert world.pods.started.count("migration-copy") == 1
@@ -52,28 +53,21 @@ def test_cutover_survives_a_fault_at_every_write(fault: Fault) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_cutover_survives_one_fault_at_any_write(fault: Fault) -> None:
-    for position in fault_positions(fault):
-        world = checked_migration(kubeadm=KUBEADM)
-        number = len(world.migration_writes) + position
-        world.fault_at = {number: fault}.get
+    world = checked_migration(kubeadm=KUBEADM)
+    with sweep_writes(world.operator, fault, key=MIGRATION):
         world.set_spec(cutover=True)
         world.assert_completed()
-        if len(world.migration_writes) < number:
-            return
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("action", ["cancel", "delete", "lift by hand", "exceed the deadline"])
 def test_interruption_while_the_operator_is_down_after_any_write(action: str) -> None:
-    for position in fault_positions("crash after"):
-        world = checked_migration(kubeadm=KUBEADM)
-        number = len(world.migration_writes) + position
-        world.fault_at = {number: "crash after"}.get  # type: ignore[assignment]
+    world = checked_migration(kubeadm=KUBEADM)
+    with sweep_writes(world.operator, "crash after", key=MIGRATION) as sweep:
         world.set_spec(cutover=True)
-        world.run_until(lambda: len(world.migration_writes) >= number or world.open_copies())  # noqa: B023
-        if world.open_copies():
-            return
-        _interrupt(world, action)
+        world.run_until(lambda: sweep.is_injected or world.open_copies())
+        if not world.open_copies():
+            _interrupt(world, action)
 
 
 def _interrupt(world: MigrationWorld, action: str) -> None:
