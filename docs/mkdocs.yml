@@ -99,6 +99,7 @@ nav:
           - how-to/encrypt-backups.md
           - how-to/restore.md
           - how-to/point-in-time-recovery.md
+          - how-to/undelete.md
           - how-to/roll-back.md
           - how-to/restore-new-cluster.md
           - how-to/import-snapshot.md
@@ -130,6 +131,7 @@ nav:
           - reference/etcdbackup.md
           - reference/etcdbackupschedule.md
           - reference/etcdrestore.md
+          - reference/etcdkeyrestore.md
           - reference/etcdmigration.md
           - reference/apiserverbinding.md
           - reference/annotations.md

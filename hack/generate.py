@@ -14,12 +14,13 @@ from devtools.project import CHART, DEPLOY
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 
 ROOT = Path(__file__).resolve().parent.parent
-KINDS = (EtcdCluster, EtcdBackup, EtcdBackupSchedule, EtcdRestore, ApiServerBinding, EtcdMigration)
+KINDS = (EtcdCluster, EtcdBackup, EtcdBackupSchedule, EtcdRestore, EtcdKeyRestore, ApiServerBinding, EtcdMigration)
 #: The chart has its own copy, because Helm reads only files inside the chart.
 CRD_FOLDERS = (Path("crds"), CHART.relative_to(ROOT) / "files" / "crds")
 HEADER = "# Generated from operator/etcd_operator/api by hack/generate; edit the models instead.\n"

@@ -12,7 +12,7 @@ KEYWORDS = {
     "docs": ("docs",),
     "healing": ("healing", "corruption", "partition", "quota"),
     "linearizability": ("linearizability", "storm"),
-    "maintenance": ("defragmentation", "compaction", "quota"),
+    "maintenance": ("defragmentation", "compaction", "quota", "usage"),
     "membership": ("membership", "members", "member", "scale", "bootstrap", "create", "adoption"),
     "migration": ("migration", "migrations", "migrate", "fence"),
     "monitoring": ("monitoring", "metrics", "alerts"),

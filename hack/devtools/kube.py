@@ -32,6 +32,7 @@ PREFIXES = {
     "etcdbackups": "/apis/externaletcd.io/v1alpha1",
     "etcdbackupschedules": "/apis/externaletcd.io/v1alpha1",
     "etcdmigrations": "/apis/externaletcd.io/v1alpha1",
+    "etcdkeyrestores": "/apis/externaletcd.io/v1alpha1",
     "etcdrestores": "/apis/externaletcd.io/v1alpha1",
     "apiserverbindings": "/apis/externaletcd.io/v1alpha1",
     "statefulsets": "/apis/apps/v1",

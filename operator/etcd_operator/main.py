@@ -71,6 +71,7 @@ def create_controllers(
     from etcd_operator.controllers.backup.controller import EtcdBackupController
     from etcd_operator.controllers.binding.controller import ApiServerBindingController
     from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
+    from etcd_operator.controllers.keyrestore.controller import EtcdKeyRestoreController
     from etcd_operator.controllers.migration.controller import EtcdMigrationController
     from etcd_operator.controllers.restore.controller import EtcdRestoreController
     from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
@@ -91,6 +92,7 @@ def create_controllers(
         EtcdBackupController(context),
         EtcdBackupScheduleController(context),
         EtcdRestoreController(context),
+        EtcdKeyRestoreController(context),
         EtcdMigrationController(context),
     )
     return with_shard_gate(context, controllers)

@@ -42,6 +42,9 @@ Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigrat
 WaitByDefault = Annotated[bool, Option(help="Show the progress until the operation ends.")]
 StoreFile = Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")]
 Force = Annotated[bool, Option("--force", help="Overwrite existing files.")]
+IdentitySecret = Annotated[
+    str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
+]
 
 DEFAULT_TIMEOUT = "30m"
 
@@ -89,6 +92,29 @@ def status(
 
     _check_scope(name, all_namespaces)
     show_status(ctx.obj, name, all_namespaces=all_namespaces, watch=watch, output=output)
+
+
+@command
+def usage(
+    ctx: Context,
+    name: Annotated[str | None, Argument(metavar="NAME", help="Name of the EtcdCluster.")] = None,
+    backup: Annotated[str | None, Option("--from", metavar="BACKUP", help="Measure this EtcdBackup.")] = None,
+    file: Annotated[Path | None, Option("--from-file", metavar="FILE", help="Measure this snapshot file.")] = None,
+    identity_secret: IdentitySecret = None,
+    output: Format = None,
+) -> None:
+    """Show what takes the space in the database, and how to free it.
+
+    A temporary pod reads a snapshot, so no quorum and no free quota are required. No value of a key is printed. With
+    --from or --from-file, NAME is optional and provides only the quota.
+    """
+    from kubectl_etcd.commands.usage import show_usage
+
+    if (backup and file) or not (name or backup or file):
+        raise BadParameter("Specify NAME, and at most one of --from and --from-file.")
+    if identity_secret and not backup:
+        raise BadParameter("--identity-secret requires --from.")
+    show_usage(ctx.obj, name, backup_name=backup, file=file, identity_secret=identity_secret, output=output)
 
 
 @command
@@ -249,9 +275,7 @@ def restore(
         str | None, Option("--name", help="Name of the EtcdRestore to create or to roll back.")
     ] = None,
     safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore.")] = True,
-    identity_secret: Annotated[
-        str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
-    ] = None,
+    identity_secret: IdentitySecret = None,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = DEFAULT_TIMEOUT,
@@ -349,6 +373,80 @@ def restore(
             safety_snapshot=safety_snapshot,
             identity_secret=identity_secret,
         )
+
+
+@command
+def undelete(
+    ctx: Context,
+    name: Name,
+    kube_namespace: Annotated[
+        list[str] | None, Option(metavar="NAME", help="Select this namespace and its objects. Can be repeated.")
+    ] = None,
+    resource: Annotated[
+        list[str] | None,
+        Option(metavar="PLURAL.GROUP", help="Select these objects in all namespaces, and their CRD. Can be repeated."),
+    ] = None,
+    prefix: Annotated[
+        str | None,
+        Option(
+            metavar="KEY", help="Select the keys at and below this path. With the other selections, the API server."
+        ),
+    ] = None,
+    backup: Annotated[
+        str | None, Option("--from", metavar="BACKUP", help="EtcdBackup to read, or an EtcdBackupSchedule.")
+    ] = None,
+    at: Annotated[
+        str | None,
+        Option(metavar="TARGET", help='Read a time such as 2026-01-31T14:02:00Z or "10m ago", or a revision.'),
+    ] = None,
+    replace: Annotated[
+        bool, Option("--replace", help="Also overwrite and delete keys, so that --prefix equals the backup.")
+    ] = False,
+    restore_name: Annotated[str | None, Option("--name", help="Name of the EtcdKeyRestore.")] = None,
+    identity_secret: IdentitySecret = None,
+    yes: Yes = False,
+    wait: WaitByDefault = True,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: Annotated[bool, Option("--dry-run", help="End after the preview.")] = False,
+    output: Format = None,
+) -> None:
+    """Bring back deleted objects or keys, without rewinding the others.
+
+    etcd and its API servers keep running. The command shows a preview and asks for confirmation. It creates only the
+    keys that are missing. With a schedule, --from reads its latest backup, and --at its continuous backup.
+
+    --replace returns one tenant to the backup. Stop that tenant's API servers first. A safety snapshot is taken.
+    """
+    from kubectl_etcd.commands.undelete import undelete_keys
+    from kubectl_etcd.model.recovery_windows import parse_target
+
+    fields = {
+        "prefix": prefix,
+        "namespaces": sorted(set(kube_namespace or ())),
+        "resources": sorted(set(resource or ())),
+    }
+    keys = {field: value for field, value in fields.items() if value}
+    if not keys:
+        raise BadParameter("Specify --kube-namespace, --resource or --prefix. -n is the namespace of the EtcdCluster.")
+    if replace and list(keys) != ["prefix"]:
+        raise BadParameter("--replace requires --prefix, without --kube-namespace or --resource.")
+    if not backup and not at:
+        raise BadParameter("Specify --from or --at.")
+    try:
+        target = parse_target(at, datetime.now(UTC), "--at") if at else None
+    except ValueError as error:
+        raise BadParameter(str(error)) from None
+    undelete_keys(
+        ctx.obj,
+        name,
+        ChangeOptions(wait, _seconds(timeout), dry_run, output, yes),
+        keys=keys,
+        mode="Replace" if replace else "Missing",
+        source=backup,
+        target=target,
+        restore_name=restore_name,
+        identity_secret=identity_secret,
+    )
 
 
 @command

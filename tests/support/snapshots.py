@@ -9,7 +9,7 @@ import zipfile
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 
-from etcd_operator.agent.datadir.protobuf import encode_fields
+from etcd_operator.core.protobuf import encode_fields
 
 if sys.version_info >= (3, 14):
     from compression import zstd

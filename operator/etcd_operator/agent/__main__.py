@@ -61,6 +61,12 @@ def _build_parser() -> argparse.ArgumentParser:
     ):
         command.add_argument("folder", type=Path, help="Directory that the containers of the replay share.")
 
+    for command in (
+        add("usage", "keyspace.usage:main", "Print what takes the space in a member's database or in a backup."),
+        add("restore-keys", "keyspace.restore:main", "Preview or write some keys of a backup to a running etcd."),
+    ):
+        command.add_argument("folder", type=Path, help="Directory for the snapshot.")
+
     download = add("stage-fetch", "restore.stage:download_snapshot", "Download a backup to a member's volume.")
     copy = add("stage-copy", "restore.stage:prepare_copy", "Prepare to copy an existing data directory.")
     finish = add("stage-finish", "restore.stage:finish", "Move restored data to its final directory.")

@@ -1,4 +1,4 @@
-"""The fields that all six kinds have, including the one that records which shard manages an object.
+"""The fields that all kinds have, including the one that records which shard manages an object.
 
 A shard is one Deployment of the operator that manages a subset of the objects. See `core.kube.shards`.
 """

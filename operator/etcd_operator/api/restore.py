@@ -39,6 +39,28 @@ FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
 DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT = Duration("30m"), Duration("24h")
 
+_IMMUTABLE_SOURCE = immutable("delete this object and create another")
+#: Rules for a spec with the fields `from` and `recoveryTarget`.
+SOURCE_RULES = (
+    Rule("has(self.recoveryTarget) == has(oldSelf.recoveryTarget)", _IMMUTABLE_SOURCE.message, ".recoveryTarget"),
+    Rule(
+        "has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name)"
+        " || has(self.from.location.snapshot) || has(self.from.location.latest)",
+        "must specify exactly one of name, snapshot or latest",
+        field_path=".from.location",
+    ),
+    Rule(
+        "!has(self.recoveryTarget) || !has(self.from.location)"
+        " || !has(self.from.location.snapshot) && !has(self.from.location.latest)",
+        "cannot be combined with from.location.snapshot or from.location.latest",
+        field_path=".recoveryTarget",
+    ),
+)
+RESTORE_NAME_RULE = Rule(
+    f"size(self.metadata.name) <= {MAX_RESTORE_NAME_LENGTH}",
+    f"metadata.name must have at most {MAX_RESTORE_NAME_LENGTH} characters: the safety snapshot is named after it",
+)
+
 #: Accepts any field except `bootstrap`. The API server validates the others when the EtcdCluster is created.
 _NEW_CLUSTER_SPEC_SCHEMA = {
     "type": "object",
@@ -72,7 +94,7 @@ class RestoreFrom(ApiModel):
 
     rules: ClassVar[tuple[Rule, ...]] = (
         exactly_one_of("backupRef", "scheduleRef", "location"),
-        _IMMUTABLE,
+        _IMMUTABLE_SOURCE,
     )
 
     backup_ref: LocalObjectReference | None = None
@@ -92,19 +114,7 @@ class EtcdRestoreSpec(ApiModel):
     rules: ClassVar[tuple[Rule, ...]] = (
         exactly_one_of("clusterRef", "newCluster"),
         Rule("has(self.clusterRef) == has(oldSelf.clusterRef)", _IMMUTABLE.message),
-        Rule("has(self.recoveryTarget) == has(oldSelf.recoveryTarget)", _IMMUTABLE.message, ".recoveryTarget"),
-        Rule(
-            "has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name)"
-            " || has(self.from.location.snapshot) || has(self.from.location.latest)",
-            "must specify exactly one of name, snapshot or latest",
-            field_path=".from.location",
-        ),
-        Rule(
-            "!has(self.recoveryTarget) || !has(self.from.location)"
-            " || !has(self.from.location.snapshot) && !has(self.from.location.latest)",
-            "cannot be combined with from.location.snapshot or from.location.latest",
-            field_path=".recoveryTarget",
-        ),
+        *SOURCE_RULES,
         Rule(
             "!has(self.newCluster) || !self.rollback",
             "rollback must be false if newCluster is set: a new cluster has no previous data. To undo the restore, "
@@ -255,11 +265,7 @@ class EtcdRestore(CustomResource):
         ),
     )
     rules: ClassVar[tuple[Rule, ...]] = (
-        Rule(
-            f"size(self.metadata.name) <= {MAX_RESTORE_NAME_LENGTH}",
-            f"metadata.name must have at most {MAX_RESTORE_NAME_LENGTH} "
-            f"characters: the safety snapshot is named after it",
-        ),
+        RESTORE_NAME_RULE,
         Rule(
             "!has(self.spec.newCluster) || !has(oldSelf.spec.newCluster) || !has(oldSelf.status)"
             " || !has(oldSelf.status.phase) || oldSelf.status.phase == 'Pending'"

@@ -7,6 +7,7 @@ from pydantic import ValidationError
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -18,7 +19,9 @@ from kubectl_etcd.cluster.kubectl import Kubectl, selector
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.members import has_client_tls, names_of
 
-Resource = EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdMigration | ApiServerBinding
+Resource = (
+    EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdKeyRestore | EtcdMigration | ApiServerBinding
+)
 R = TypeVar("R", bound=Resource)
 
 OPERATOR_SELECTOR = selector({"app.kubernetes.io/name": MANAGER})

@@ -157,12 +157,17 @@ def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
 
 def _choose_backup(kubectl: Kubectl, cluster: EtcdCluster, source: str | None) -> EtcdBackup:
     if source:
-        backup = objects.get(kubectl, EtcdBackup, source)
-        if backup.status.phase != "Completed":
-            phase = backup.status.phase or "Pending"
-            raise CommandError(f"EtcdBackup {source} is {phase}. Only a Completed backup can be restored.")
-        return backup
+        return get_completed_backup(kubectl, source)
     return choose_latest(cluster, objects.list_for(kubectl, EtcdBackup, cluster.metadata.name))
+
+
+def get_completed_backup(kubectl: Kubectl, name: str) -> EtcdBackup:
+    """Read a backup. Raises `CommandError` unless it is Completed."""
+    backup = objects.get(kubectl, EtcdBackup, name)
+    if backup.status.phase != "Completed":
+        phase = backup.status.phase or "Pending"
+        raise CommandError(f"EtcdBackup {name} is {phase}. Only a Completed backup can be restored.")
+    return backup
 
 
 def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None) -> None:

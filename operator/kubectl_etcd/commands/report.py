@@ -17,6 +17,7 @@ import yaml
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import MIGRATION_LABEL, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -120,7 +121,7 @@ def write_report(
 def _add_resources(archive: _Archive, cluster: KubeObject, namespaces: Sequence[str]) -> None:
     kubectl = archive.kubectl
     archive.add_objects("etcdcluster", lambda: [cluster.raw])
-    for kind in (EtcdBackup, EtcdBackupSchedule, EtcdRestore):
+    for kind in (EtcdBackup, EtcdBackupSchedule, EtcdRestore, EtcdKeyRestore):
         archive.add_objects(kind.info.plural, partial(objects.manifests_for, kubectl, kind, cluster.name))
     for namespace in namespaces:
         read = partial(objects.binding_manifests, kubectl, namespace, (cluster.namespace, cluster.name))

@@ -5,8 +5,6 @@ A temporary pod reads the store. It has the credentials and the network access t
 
 import json
 import secrets
-import time
-from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -17,19 +15,16 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.catalog import StoredBackup
 from etcd_operator.core.backup.store_access import store_url
-from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreTask
+from etcd_operator.core.backup.store_pod import StoreTask
 from etcd_operator.core.helper.pod import with_pull_secrets
-from etcd_operator.core.helper.protocol import Failed, Succeeded
 from etcd_operator.core.helper.settings import helper_settings
-from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
-from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import list_names
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
-from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
+from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import (
     check_no_unfinished_restore,
@@ -37,7 +32,7 @@ from kubectl_etcd.commands.backups import (
     print_windows,
     request_manifest,
 )
-from kubectl_etcd.commands.temporary import create_temporary, wait_until_started
+from kubectl_etcd.commands.temporary import run_agent
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import read_store
 from kubectl_etcd.model import consequences, progress
@@ -133,37 +128,16 @@ def read_catalog(
     deadline = _VERIFY_DEADLINE_SECONDS if verify else _LIST_DEADLINE_SECONDS
     pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)
     terminal.note(f"Reading {store_url(store)} with the temporary Pod {task.name} ({agent.image}).")
-    with ExitStack() as cleanup:
-        if policy := task.build_policy({}):
-            with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
-                create_temporary(cleanup, kubectl, _of_plugin(policy))
-        create_temporary(cleanup, kubectl, _of_plugin(pod))
-        wait_until_started(kubectl, task.name, STORE_CONTAINER, outcome="The store was not read")
-        count = _wait_for_count(kubectl, task.name)
-        log = kubectl.run("logs", task.name, f"--container={STORE_CONTAINER}")
-    backups = parse_listing(log)
+    reported = set()
+
+    def show_position(line: str) -> None:
+        position = line.partition(" {")[0]
+        if position not in reported and position.replace("/", "").isdecimal():
+            terminal.note(f"Read {position} backups.")
+            reported.add(position)
+
+    result, log = run_agent(kubectl, pod, task.build_policy({}), show_position, outcome="The store was not read")
+    backups, count = parse_listing(log), result["count"]
     if len(backups) != count:
         raise CommandError(f"The pod's log has only {len(backups)} of {count} backups. The kubelet has rotated it.")
     return Catalog(backups, parse_windows(log), parse_damaged_segments(log))
-
-
-def _of_plugin(manifest: Manifest) -> Manifest:
-    labels = {**manifest["metadata"]["labels"], MANAGED_BY_LABEL: PLUGIN_MANAGER}
-    return {**manifest, "metadata": {**manifest["metadata"], "labels": labels}}
-
-
-def _wait_for_count(kubectl: Kubectl, name: str) -> int:
-    """Show the pod's progress until it ends, and return the number of backups that it found."""
-    reported = ""
-    while not isinstance(status := helper_status(Pod(kubectl.manifest("get", "pod", name))), Succeeded):
-        if isinstance(status, Failed):
-            raise CommandError(status.message)
-        with suppress(KubectlError):
-            position = kubectl.run("logs", name, f"--container={STORE_CONTAINER}", "--tail=1").partition(" {")[0]
-            if position != reported and position.replace("/", "").isdecimal():
-                terminal.note(f"Read {position} backups.")
-                reported = position
-        time.sleep(changes.POLL_SECONDS)
-    if "count" not in status.result:
-        raise CommandError(f"Pod {name} reported no result. Check that its image has the version of this plugin.")
-    return int(status.result["count"])

@@ -1,12 +1,14 @@
 """Creates objects that exist only while a command runs."""
 
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
-from etcd_operator.core.helper.protocol import Failed, parse_result
+from etcd_operator.core.helper.protocol import Failed, Succeeded, parse_result
 from etcd_operator.core.helper.status import helper_status
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
@@ -35,6 +37,46 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
             deletion.pop_all()
         advice = "Raise the quota, or free some of it." if "exceeded quota" in str(error) else ""
         raise CommandError(sentences(f"The temporary {kind} {name} was not created: {error}", advice)) from None
+
+
+def run_agent(
+    kubectl: Kubectl,
+    pod: Manifest,
+    policy: Manifest | None,
+    on_last_line: Callable[[str], None],
+    *,
+    outcome: str,
+    advice: str = "",
+) -> tuple[Manifest, str]:
+    """Run a pod whose `STORE_CONTAINER` is the agent, and return its result and its log. Raises `CommandError`.
+
+    Args:
+        policy: The pod's NetworkPolicy.
+        on_last_line: Receives the last line of the log while the pod runs.
+        outcome, advice: See `wait_until_started`.
+    """
+    name = pod["metadata"]["name"]
+    read_log = ("logs", name, f"--container={STORE_CONTAINER}")
+    with ExitStack() as cleanup:
+        if policy:
+            with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
+                create_temporary(cleanup, kubectl, _of_plugin(policy))
+        create_temporary(cleanup, kubectl, _of_plugin(pod))
+        wait_until_started(kubectl, name, STORE_CONTAINER, outcome=outcome, advice=advice)
+        while not isinstance(status := helper_status(Pod(kubectl.manifest("get", "pod", name))), Succeeded):
+            if isinstance(status, Failed):
+                raise CommandError(status.message)
+            with suppress(KubectlError):
+                on_last_line(kubectl.run(*read_log, "--tail=1"))
+            time.sleep(changes.POLL_SECONDS)
+        if not status.result:
+            raise CommandError(f"Pod {name} reported no result. Check that its image has the version of this plugin.")
+        return status.result, kubectl.run(*read_log)
+
+
+def _of_plugin(manifest: Manifest) -> Manifest:
+    labels = {**manifest["metadata"]["labels"], MANAGED_BY_LABEL: PLUGIN_MANAGER}
+    return {**manifest, "metadata": {**manifest["metadata"], "labels": labels}}
 
 
 def fit_to_namespace(kubectl: Kubectl, manifest: Manifest) -> Manifest:

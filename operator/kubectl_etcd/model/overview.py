@@ -161,7 +161,7 @@ def next_steps(overview: Overview) -> list[NextStep]:
     if alarms(overview):
         steps.append(("List all active alarms", f"etcd ctl {name} -- alarm list"))
     if reasons & {Reason.NO_SPACE_ALARM, Reason.QUOTA_NEARLY_FULL}:
-        steps.append(("Read the current database sizes", f"etcd ctl {name} -- endpoint status --cluster -w table"))
+        steps.append(("Find what takes the space", f"etcd usage {name}"))
         steps.append(("Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"))
     if reasons & {Reason.INVALID_SPEC, Reason.UPGRADE_REJECTED, Reason.VERSION_MISMATCH, Reason.ROLLOUT_REVERTED}:
         steps.append(("Correct the spec", f"edit etcdcluster {name}"))

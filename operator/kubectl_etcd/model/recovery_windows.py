@@ -22,11 +22,11 @@ _AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)?
 Windows = Mapping[str, Sequence[RecoveryWindow]]
 
 
-def parse_target(text: str, now: datetime) -> RecoveryTarget:
-    """Parse the value of --to. Raises ValueError."""
+def parse_target(text: str, now: datetime, flag: str = "--to") -> RecoveryTarget:
+    """Parse the value of the flag. Raises ValueError."""
     if text == "latest":
         return RecoveryTarget(latest=True)
-    if re.fullmatch("[1-9][0-9]{0,17}", text):
+    if re.fullmatch("[1-9][0-9]{0,14}", text):
         return RecoveryTarget(revision=int(text))
     if (match := _AGO.fullmatch(text)) and any(match.groups()):
         days, hours, minutes, seconds = (int(part or 0) for part in match.groups())
@@ -36,10 +36,10 @@ def parse_target(text: str, now: datetime) -> RecoveryTarget:
         time = datetime.fromisoformat(text.replace(" UTC", "Z"))
     except ValueError:
         raise ValueError(
-            '--to must be a time such as 2026-01-31T14:02:00Z or "15m ago", a revision, or latest.'
+            f'{flag} must be a time such as 2026-01-31T14:02:00Z or "15m ago", a revision, or latest.'
         ) from None
     if time.tzinfo is None:
-        raise ValueError("The time in --to has no time zone. Append Z for UTC, or an offset such as +01:00.")
+        raise ValueError(f"The time in {flag} has no time zone. Append Z for UTC, or an offset such as +01:00.")
     return RecoveryTarget(time=time.astimezone(now.tzinfo).replace(microsecond=0))
 
 

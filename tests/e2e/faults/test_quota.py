@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from devtools.plugin import Plugin
 from e2e.framework.cluster import Etcd, find_condition_text
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -31,7 +32,9 @@ async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
     revision, number = 0, 0
     while True:
         try:
-            revision = await client.put(endpoint, f"big-{number % keys}".encode(), bytes(2**16))
+            revision = await client.put(
+                endpoint, f"/registry/configmaps/shop/big-{number % keys}".encode(), bytes(2**16)
+            )
         except EtcdError as error:
             if error.kind != ErrorKind.NO_SPACE:
                 raise
@@ -43,6 +46,9 @@ def test_writes_resume_after_compaction_or_quota_increase(etcd: Etcd) -> None:
     etcd.create(options={"quotaBackendBytes": "16Mi"})
     last = exhaust_quota(etcd, keys=1)
     assert etcd.status()["phase"] == "Unavailable"
+    report = Plugin(etcd.cluster.kubeconfig, etcd.namespace).run("usage", etcd.name)
+    assert report.splitlines()[1].startswith("Largest: configmaps in namespace shop")
+    assert f"compaction {last}" in report
     etcd.etcdctl("compact", str(last))
     etcd.wait_available()
     etcd.put("small", "after compacting")

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.agent.datadir.protobuf import encode_fields
 from etcd_operator.agent.datadir.wal import Kind, Log, frame
 from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import recovery_pod
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.core.etcd.config import recovery_file
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.protobuf import encode_fields
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd
 from support.builders import NAMES, make_applied
 

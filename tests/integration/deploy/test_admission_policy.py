@@ -51,6 +51,7 @@ VALID_SPECS: dict[str, Manifest] = {
     "EtcdBackup": {"clusterRef": {"name": "a"}, "store": STORE},
     "EtcdBackupSchedule": {"clusterRef": {"name": "a"}, "store": STORE, "schedule": "@daily"},
     "EtcdRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": MINE}},
+    "EtcdKeyRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": MINE}, "keys": {"prefix": "/a"}},
     "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"kubeadm": {"kubeconfigRef": MINE}}},
     "EtcdMigration": {"clusterRef": {"name": "a"}, "source": SOURCE, "kubeadm": {"kubeconfigRef": MINE}},
 }
@@ -90,6 +91,7 @@ def with_store(**store: Any) -> Iterator[Manifest]:
     yield resource("EtcdBackup", store=store)
     yield resource("EtcdBackupSchedule", store=store)
     yield resource("EtcdRestore", None, **source)
+    yield resource("EtcdKeyRestore", None, **source)
     yield resource("EtcdCluster", bootstrap=source)
     snapshot = {"from": {"location": {"store": store, "snapshot": {"path": "old/snapshot.db"}}}}
     yield resource("EtcdRestore", None, **snapshot)
@@ -122,6 +124,7 @@ def with_identity(secret: Manifest) -> Iterator[Manifest]:
     for kind in ("EtcdBackup", "EtcdBackupSchedule"):
         yield resource(kind, verify="Restore", encryption={"recipients": [RECIPIENT], **keys})
     yield resource("EtcdRestore", decryption=keys)
+    yield resource("EtcdKeyRestore", decryption=keys)
     yield resource("EtcdRestore", clusterRef=None, newCluster={"name": "b"}, decryption=keys)
     yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}, "decryption": keys})
 
@@ -182,10 +185,14 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "Secret b-client", with_cluster_spec(storage={"deletionPolicy": "Delete"})
     yield "may not restore", [resource("EtcdCluster", bootstrap={"from": {"backupRef": THEIRS}})]
     for field in ("backupRef", "scheduleRef"):
-        yield "may not restore", [resource("EtcdRestore", None, **{"from": {field: THEIRS}})]
+        yield (
+            "may not restore",
+            [resource(kind, None, **{"from": {field: THEIRS}}) for kind in ("EtcdRestore", "EtcdKeyRestore")],
+        )
     latest = {"recoveryTarget": {"latest": True}}
     later_writes = [
         resource("EtcdRestore", None, **latest),
+        resource("EtcdKeyRestore", None, **latest),
         resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}, **latest}),
     ]
     yield "later writes", later_writes
@@ -476,6 +483,7 @@ async def test_annotation_of_a_migration_cannot_be_removed(
         ("EtcdBackup", {"metadata": {"labels": {SCHEDULE_LABEL: "short-retention"}}}),
         ("EtcdBackupSchedule", {"spec": {"retention": {"keepLast": 1}}}),
         ("EtcdRestore", {"spec": {"rollback": True}}),
+        ("EtcdKeyRestore", {"spec": {"confirm": "0123456789ab"}}),
         ("ApiServerBinding", {"spec": {"acceptDifferentData": True}}),
         ("ApiServerBinding", {"spec": {"allowHostCluster": True}}),
         ("ApiServerBinding", {"spec": {"deletionPolicy": "Revert"}}),

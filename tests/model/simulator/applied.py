@@ -2,7 +2,7 @@
 
 The relevant entries are `version <major.minor>`, `downgrade <major.minor>`, `downgrade off`, `alarm <kind> <member>`,
 `disarm <kind> <member>`, `auth enable`, `auth disable`, `users <change>`, `fill <bytes>`, and `compact`, which frees
-those bytes. The entries `put <key>` and `delete-all` change the keys, and
+those bytes. The entries `put <key>`, `delete <key>` and `delete-all` change the keys, and
 `renew <key>` writes a key with a lease, which no backup contains.
 """
 
@@ -68,6 +68,8 @@ def live_puts(log: Sequence[tuple[int, str]]) -> tuple[str, ...]:
             puts.clear()
         elif entry.startswith("put "):
             puts.append(entry)
+        elif entry.startswith("delete "):
+            puts = [put for put in puts if put != entry.replace("delete", "put", 1)]
     return tuple(puts)
 
 

@@ -21,6 +21,7 @@ from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
 from etcd_operator.controllers.cluster.execute.executor import NameConflictError
+from etcd_operator.controllers.keyrestore.controller import EtcdKeyRestoreController
 from etcd_operator.controllers.migration.controller import EtcdMigrationController
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
@@ -283,6 +284,7 @@ class Operator:
             EtcdBackupController(self.context, self._fetch_progress),
             EtcdBackupScheduleController(self.context, self._fetch_report),
             EtcdRestoreController(self.context),
+            EtcdKeyRestoreController(self.context),
             ApiServerBindingController(self.context),
             EtcdMigrationController(self.context),
         )

@@ -25,6 +25,7 @@ MINIMAL_SPECS: dict[str, dict[str, Any]] = {
     "EtcdBackup": {"clusterRef": {"name": "a"}, "store": STORE},
     "EtcdBackupSchedule": {"clusterRef": {"name": "a"}, "store": STORE, "schedule": "@daily"},
     "EtcdRestore": {"newCluster": {"name": "a"}, "from": {"backupRef": {"name": "a"}}},
+    "EtcdKeyRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "a"}}, "keys": {"prefix": "/a"}},
     "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"manual": {}}},
     "EtcdMigration": {
         "clusterRef": {"name": "a"},

@@ -11,6 +11,7 @@ import pytest
 from devtools.project import ROOT
 from etcd_operator.api.cluster.reasons import Reason as ClusterReason
 from etcd_operator.api.cluster.restore import RestorePhase
+from etcd_operator.api.key_restore import KeyRestorePhase
 from etcd_operator.core.apiserver import arguments, static_pod
 from etcd_operator.core.apiserver.reasons import Reason as BindingReason
 from etcd_operator.core.apiserver.task import KUBERNETES_DIR, PKI_FOLDER
@@ -26,7 +27,7 @@ REASONS_BY_PAGE: dict[str, Iterable[str]] = {
     "backup.md": BackupReason,
     "schedule.md": ScheduleReason,
     # An EtcdRestore also uses the phase of the cluster's restore as its reason, or Pending before there is one.
-    "restore.md": {*RestoreReason, "Pending", *get_args(RestorePhase)},
+    "restore.md": {*RestoreReason, "Pending", *get_args(RestorePhase), *get_args(KeyRestorePhase)},
     "binding.md": BindingReason,
     "migration.md": {*MigrationReason, *CheckReason},
 }

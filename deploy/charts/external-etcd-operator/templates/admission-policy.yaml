@@ -32,7 +32,7 @@ spec:
     - apiGroups: [externaletcd.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
-      resources: [etcdclusters, etcdbackups, etcdbackupschedules, etcdrestores, apiserverbindings, etcdmigrations]
+      resources: [etcdclusters, etcdbackups, etcdbackupschedules, etcdrestores, etcdkeyrestores, apiserverbindings, etcdmigrations]
   matchConditions:
   # The operator copies settings only from objects that this policy has checked.
   - name: not-the-operator

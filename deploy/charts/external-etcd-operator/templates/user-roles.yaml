@@ -19,6 +19,8 @@ rules:
   - etcdbackupschedules/status
   - etcdrestores
   - etcdrestores/status
+  - etcdkeyrestores
+  - etcdkeyrestores/status
   - apiserverbindings
   - apiserverbindings/status
   - etcdmigrations
@@ -40,6 +42,7 @@ rules:
   - etcdbackups
   - etcdbackupschedules
   - etcdrestores
+  - etcdkeyrestores
   - apiserverbindings
   - etcdmigrations
   verbs: [create, update, patch, delete, deletecollection]

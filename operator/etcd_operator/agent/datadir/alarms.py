@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from etcd_operator.agent.datadir.protobuf import DamagedError, decode_fields
 from etcd_operator.core.etcd.fence import fence_alarm, is_fence
 from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.protobuf import DamagedError, decode_fields
 from etcd_operator.core.snapshot.bbolt import Database
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 

@@ -17,9 +17,9 @@ from typing import Any, BinaryIO
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.datadir.clean import check_not_in_use
-from etcd_operator.agent.datadir.protobuf import DamagedError
 from etcd_operator.agent.datadir.wal import Kind, Log
 from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.protobuf import DamagedError
 
 _SEGMENT = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 

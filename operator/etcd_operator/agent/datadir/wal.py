@@ -11,7 +11,7 @@ from enum import IntEnum
 from itertools import pairwise
 from typing import Any, BinaryIO
 
-from etcd_operator.agent.datadir.protobuf import DamagedError, decode_fields, encode_fields
+from etcd_operator.core.protobuf import DamagedError, decode_fields, encode_fields
 
 #: The low 56 bits hold the record length. The top byte holds the padding length.
 _HEADER = struct.Struct("<Q")

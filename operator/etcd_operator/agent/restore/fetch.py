@@ -15,6 +15,7 @@ from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.agent.store.interface import Readable
@@ -27,25 +28,25 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_TLS, Error
 MIN_FREE_DISK_FRACTION = 0.15
 
 
-def check_node_space(folder: Path, snapshot_bytes: int) -> None:
-    """Raise `AgentError` unless the node's disk can hold the snapshot and the restored database."""
+def check_node_space(folder: Path, snapshot_bytes: int, *, copies: int = 2) -> None:
+    """Raise `AgentError` unless the node's disk can hold that many copies. A restored database is the second one."""
     disk = shutil.disk_usage(folder)
-    needed = 2 * snapshot_bytes + int(MIN_FREE_DISK_FRACTION * disk.total)
+    needed = copies * snapshot_bytes + int(MIN_FREE_DISK_FRACTION * disk.total)
     if disk.free < needed:
         raise AgentError(
             ErrorCode.INSUFFICIENT_SPACE,
-            f"The node's disk has {disk.free // 2**20} MiB free, but the temporary etcd needs {needed // 2**20} MiB."
+            f"The node's disk has {disk.free // 2**20} MiB free, but the pod needs {needed // 2**20} MiB."
             f" This includes a reserve of {MIN_FREE_DISK_FRACTION:.0%} of the disk.",
         )
 
 
-async def fetch(store: Readable, name: str, path: Path) -> dict[str, Any]:
+async def fetch(store: Readable, name: str, path: Path, progress: Progress | None = None) -> dict[str, Any]:
     """Download and verify the snapshot, write it to `path`, and return its manifest. Raises `AgentError`."""
     manifest = await restorable_manifest(store, name)
     partial = path.with_name(f".{path.name}.partial")
     try:
         with translate_store_errors("write", str(path)), partial.open("wb") as file:
-            async with contextlib.aclosing(read_stored_snapshot(store, manifest)) as chunks:
+            async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
                 async for chunk in chunks:
                     await asyncio.to_thread(file.write, chunk)
             file.flush()

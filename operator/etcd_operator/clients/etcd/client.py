@@ -30,6 +30,7 @@ from etcd_operator.core.etcd.model import (
     Alarm,
     AlarmKind,
     Endpoint,
+    GuardedWrite,
     KeyHash,
     KeyValue,
     LeaseTime,
@@ -365,13 +366,31 @@ class EtcdClient:
         key = (endpoint, limits.MAX_RESPONSE_BYTES)
         await self._exchange(key, "Auth", change.action.value, _auth_request(change), timeout)
 
-    # Key-value access for tests, tools and keyspace comparison. The operator never writes keys.
+    # Key-value access for tests, helper pods and keyspace comparison. The operator never writes keys.
 
     async def put(self, endpoint: Endpoint, key: bytes, value: bytes, *, timeout: float = 5.0) -> int:
         """Write a key and return the new revision."""
         request = rpc.PutRequest(key=key, value=value)
         response = await self._call(endpoint, "KV", "Put", request, rpc.PutResponse, timeout)
         return int(response.header.revision)
+
+    async def write_guarded(
+        self, endpoint: Endpoint, writes: Sequence[GuardedWrite], *, timeout: float = 30.0
+    ) -> list[bool]:
+        """Apply the writes whose guards hold, all in one revision. Return for each write whether it was applied.
+
+        Each write is a nested transaction, so etcd accepts one fewer than its `max-txn-ops`.
+        """
+        request = rpc.TxnRequest()
+        for write in writes:
+            nested = request.success.add().request_txn
+            nested.compare.add(key=write.key, target=rpc.Compare.MOD, mod_revision=write.mod_revision)
+            if write.value is None:
+                nested.success.add().request_delete_range.key = write.key
+            else:
+                nested.success.add(request_put=rpc.PutRequest(key=write.key, value=write.value))
+        response = await self._call(endpoint, "KV", "Txn", request, rpc.TxnResponse, timeout)
+        return [item.response_txn.succeeded for item in response.responses]
 
     async def get(
         self, endpoint: Endpoint, key: bytes, *, revision: int = 0, serializable: bool = False, timeout: float = 5.0

@@ -1,9 +1,10 @@
 """Finds the backups that are being restored, whose stored data must not be deleted."""
 
 from etcd_operator.api.cluster.restore import BackupSource
+from etcd_operator.api.key_restore import AnyRestore, EtcdKeyRestore
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreFrom
 from etcd_operator.clients.kube.cache import Reader
-from etcd_operator.clients.kube.resources import ETCDCLUSTERS, ETCDRESTORES
+from etcd_operator.clients.kube.resources import ETCDCLUSTERS, ETCDKEYRESTORES, ETCDRESTORES
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.kube.names import Manifest
 
@@ -16,19 +17,28 @@ def any_base_of(source: str) -> str:
 async def find_backup_users(reader: Reader, namespace: str) -> dict[str, str]:
     """Return, by backup name, an unfinished restore or cluster bootstrap that uses the backup, as "KIND NAME"."""
     by_restore = await reader.scan(ETCDRESTORES, namespace, _used_by_restore)
+    by_key_restore = await reader.scan(ETCDKEYRESTORES, namespace, _used_by_key_restore)
     by_cluster = await reader.scan(ETCDCLUSTERS, namespace, _used_by_bootstrap)
-    return {name: user for users in (*by_cluster, *by_restore) for name, user in users.items()}
+    return {name: user for users in (*by_cluster, *by_key_restore, *by_restore) for name, user in users.items()}
 
 
 def _used_by_restore(manifest: Manifest) -> dict[str, str] | None:
     restore = EtcdRestore.model_validate(manifest)
-    if restore.status.phase in FINISHED_RESTORE_PHASES:
-        return None
+    return None if restore.status.phase in FINISHED_RESTORE_PHASES else _sources_of(restore, restore.status.backup)
+
+
+def _used_by_key_restore(manifest: Manifest) -> dict[str, str] | None:
+    restore = EtcdKeyRestore.model_validate(manifest)
+    selected = restore.status.source.location.name if restore.status.source else None
+    return None if restore.is_finished else _sources_of(restore, selected)
+
+
+def _sources_of(restore: AnyRestore, selected: str | None) -> dict[str, str]:
     source = restore.spec.from_
-    names = [restore.status.backup, *(entry.name for entry in (source.backup_ref, source.location) if entry)]
+    names = [selected, *(entry.name for entry in (source.backup_ref, source.location) if entry)]
     if restore.spec.recovery_target and restore.status.source is None:
         names.append(_unselected_base(source))
-    return {name: f"EtcdRestore {restore.metadata.name}" for name in names if name}
+    return {name: f"{restore.kind} {restore.metadata.name}" for name in names if name}
 
 
 def _used_by_bootstrap(cluster: Manifest) -> dict[str, str] | None:

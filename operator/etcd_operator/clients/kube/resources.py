@@ -82,6 +82,7 @@ ETCDCLUSTERS = _custom("EtcdCluster", "etcdclusters")
 ETCDBACKUPS = _custom("EtcdBackup", "etcdbackups")
 ETCDBACKUPSCHEDULES = _custom("EtcdBackupSchedule", "etcdbackupschedules")
 ETCDRESTORES = _custom("EtcdRestore", "etcdrestores")
+ETCDKEYRESTORES = _custom("EtcdKeyRestore", "etcdkeyrestores")
 APISERVERBINDINGS = _custom("ApiServerBinding", "apiserverbindings")
 ETCDMIGRATIONS = _custom("EtcdMigration", "etcdmigrations")
 
@@ -93,7 +94,15 @@ CLUSTER_KINDS: Mapping[str, Resource] = {
 #: The operator's own kinds by name.
 OWN_KINDS: Mapping[str, Resource] = {
     resource.kind: resource
-    for resource in (ETCDCLUSTERS, ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDRESTORES, APISERVERBINDINGS, ETCDMIGRATIONS)
+    for resource in (
+        ETCDCLUSTERS,
+        ETCDBACKUPS,
+        ETCDBACKUPSCHEDULES,
+        ETCDRESTORES,
+        ETCDKEYRESTORES,
+        APISERVERBINDINGS,
+        ETCDMIGRATIONS,
+    )
 }
 
 ALL: tuple[Resource, ...] = tuple(value for value in list(globals().values()) if isinstance(value, Resource))

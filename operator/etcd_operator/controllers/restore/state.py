@@ -164,18 +164,6 @@ class Observation:
         return (progress.error or progress.message) if is_our_backup else ""
 
     @property
-    def snapshot_recipients(self) -> tuple[str, ...]:
-        """The public keys that a new safety snapshot is encrypted for. Empty if nothing indicates encryption.
-
-        The schedule's keys take precedence, because the source backup may use a retired key or another cluster's key.
-        """
-        if self.schedule_recipients:
-            return self.schedule_recipients
-        if isinstance(self.source, RestoreSource) and self.source.recipients:
-            return self.source.recipients
-        return self.identity.recipients if self.identity else ()
-
-    @property
     def snapshot_name(self) -> str:
         """The safety snapshot's name. It depends on the cluster ID, because another restore may run first.
 

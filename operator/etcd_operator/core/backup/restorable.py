@@ -74,7 +74,7 @@ def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:
     )
 
 
-def choose_scheduled_backup(schedule: EtcdBackupSchedule) -> str | Problem:
+def choose_scheduled_backup(schedule: EtcdBackupSchedule, kind: str = "EtcdRestore") -> str | Problem:
     """Return the name of the EtcdBackup that a restore by `scheduleRef` uses, or the reason why there is none."""
     name, status = schedule.metadata.name, schedule.status
     if status.last_backup is None:
@@ -90,7 +90,7 @@ def choose_scheduled_backup(schedule: EtcdBackupSchedule) -> str | Problem:
     message = (
         f"No data was restored, because the latest backup of EtcdBackupSchedule {name} may lack the data of earlier "
         f"ones. {HOLD_EXPLANATION} The candidates, oldest first, are {candidates}. "
-        "Create another EtcdRestore with from.backupRef."
+        f"Create another {kind} with from.backupRef."
     )
     return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
 

@@ -56,6 +56,7 @@ class StoreTask:
         name: The name of the pod and of its NetworkPolicy.
         arguments: The agent's subcommand and its flags.
         access: That of the EtcdCluster. None leaves the pod without a NetworkPolicy.
+        backup: The name of the backup that the agent reads, if it reads only one.
     """
 
     name: str
@@ -63,6 +64,7 @@ class StoreTask:
     arguments: Sequence[str]
     settings: HelperSpec
     access: AccessSpec | None
+    backup: str = ""
     deadline_seconds: int = _DEADLINE_SECONDS
 
     @property
@@ -83,7 +85,9 @@ class StoreTask:
 
     def build_pod(self, image: str, metadata: Manifest, **spec: object) -> Manifest:
         """Build the pod. `metadata` and `spec` are further fields."""
-        access, containers = self.build_containers(store_access(self.store, f"store-check-{self.id}"), image)
+        access, containers = self.build_containers(
+            store_access(self.store, self.backup or f"store-check-{self.id}"), image
+        )
         labels = {**access.labels, STORE_POD_LABEL: self.name}
         annotations = {**metadata.get("annotations", {}), SETTINGS_DIGEST: self.settings_digest}
         pod = helper_pod(
@@ -103,9 +107,14 @@ class StoreTask:
             pod["spec"]["serviceAccountName"] = access.service_account
         return pod
 
+    def egress_rules(self) -> list[Manifest]:
+        """Return what the pod may connect to. Without any rule, it needs no NetworkPolicy."""
+        assert self.access is not None
+        return [] if self.store.volume else [*allow_dns(), allow_object_store(self.access)]
+
     def build_policy(self, metadata: Manifest) -> Manifest | None:
         """Build the NetworkPolicy that lets the pod reach the store, or return None if it gets none."""
-        if self.store.volume or self.access is None or self.access.network_policy == "Disabled":
+        if self.access is None or self.access.network_policy == "Disabled" or not self.egress_rules():
             return None
         labels = {**self.settings.pod_template.metadata.get("labels", {}), **purpose_labels(Purpose.STORE)}
         selector = {"matchLabels": {STORE_POD_LABEL: self.name}}
@@ -113,7 +122,7 @@ class StoreTask:
             "apiVersion": "networking.k8s.io/v1",
             "kind": "NetworkPolicy",
             "metadata": {**metadata, "name": self.name, "labels": labels},
-            "spec": policy_spec(selector, ingress=[], egress=[*allow_dns(), allow_object_store(self.access)]),
+            "spec": policy_spec(selector, ingress=[], egress=self.egress_rules()),
         }
 
 

@@ -80,6 +80,15 @@ class KeyValue:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class GuardedWrite:
+    """A put, or a deletion if `value` is None. It applies only if the key has this `mod_revision`, or 0 if absent."""
+
+    key: bytes
+    value: bytes | None
+    mod_revision: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class LeaseTime:
     """A lease's time to live. `remaining_seconds` is rounded toward zero, and is negative after the lease expired."""
 

@@ -28,7 +28,7 @@ CREDENTIALS_PATH: Final = "/store/credentials"
 PROXY_CREDENTIALS_VARIABLE: Final = "PROXY_CREDENTIALS"
 #: `ImportOptions` as JSON. If it is set, `NAME_VARIABLE` is the path of a snapshot file.
 IMPORT_VARIABLE: Final = "BACKUP_IMPORT"
-#: An `agent.backup.save.Task`, or a task from `core.continuous.protocol`, as JSON.
+#: An `agent.backup.save.Task`, or a task from `core.continuous` or `core.keyspace`, as JSON.
 TASK_VARIABLE: Final = "BACKUP_TASK"
 #: The UID of the EtcdBackup whose data to delete.
 UID_VARIABLE: Final = "BACKUP_UID"

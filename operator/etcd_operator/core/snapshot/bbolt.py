@@ -50,12 +50,17 @@ class Header:
 
 
 class Entry(NamedTuple):
-    """An entry of a bucket. `value` is truncated to `MAX_READ_BYTES`. `size_bytes` is the whole entry's stored size."""
+    """An entry of a bucket. `value` is truncated to `MAX_READ_BYTES`. `size_bytes` is the whole entry's stored size.
+
+    The complete value is in the file from `value_start` to `value_end`.
+    """
 
     key: bytes
     value: bytes
     size_bytes: int
     is_bucket: bool
+    value_start: int
+    value_end: int
 
 
 def is_bbolt(head: bytes) -> bool:
@@ -118,7 +123,7 @@ class Database:
                 yield entry.key, self._walk(root_page)
             else:
                 page = entry.value[_BUCKET.size :]
-                yield entry.key, self._leaf_entries(page, offset=0, size_bytes=len(page))
+                yield entry.key, self._leaf_entries(page, offset=entry.value_start + _BUCKET.size, size_bytes=len(page))
 
     def _walk(self, root_page: int) -> Iterator[Entry]:
         self._visit(root_page)
@@ -175,7 +180,8 @@ class Database:
                 self._file.seek(offset + start)
                 content = self._file.read(wanted_bytes)
             entry_bytes = _LEAF_ELEMENT.size + key_bytes + value_bytes
-            yield Entry(content[:key_bytes], content[key_bytes:], entry_bytes, flags == _BUCKET_ENTRY)
+            key, value = content[:key_bytes], content[key_bytes:]
+            yield Entry(key, value, entry_bytes, flags == _BUCKET_ENTRY, offset + end - value_bytes, offset + end)
 
 
 def _elements(page: bytes) -> bytes:

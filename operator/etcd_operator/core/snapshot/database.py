@@ -1,12 +1,14 @@
-"""Reads the facts that a restore needs from etcd's buckets (server/storage/schema/bucket.go)."""
+"""Reads the settings and the keys in etcd's buckets (server/storage/schema/bucket.go)."""
 
 import re
 import zlib
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import BinaryIO, Final
 
+from etcd_operator.core.etcd.model import KeyValue
+from etcd_operator.core.protobuf import DamagedError, decode_fields
 from etcd_operator.core.snapshot.bbolt import Database, Entry
 from etcd_operator.core.snapshot.errors import damaged, not_a_snapshot
 
@@ -84,7 +86,7 @@ def read_settings(file: BinaryIO) -> Settings:
     return Settings(
         version=".".join(map(str, version)),
         is_auth_enabled=values.get(b"authEnabled") == b"\x01",
-        compacted_revision=max(map(_main_revision, compactions)),
+        compacted_revision=max(map(main_revision, compactions)),
     )
 
 
@@ -103,13 +105,67 @@ def read_contents(file: BinaryIO) -> Contents:
             key_bytes += size_bytes
         current_bytes = database.visited_bytes * key_bytes // max(history.total_bytes, 1)
     return Contents(
-        stored_revision=_main_revision(history.last_name),
+        stored_revision=main_revision(history.last_name),
         fingerprint=history.fingerprint,
         keys=keys,
         size_bytes=database.header.size_bytes,
         in_use_bytes=database.visited_bytes,
         current_bytes=current_bytes,
     )
+
+
+def read_writes(database: Database) -> Iterator[tuple[bytes, bool, Entry]]:
+    """Yield the key of each stored write, whether it is a deletion, and its entry. The oldest write is first.
+
+    All other buckets are read too, so that `Database.visited_bytes` is complete. Raises `InvalidSnapshotError`.
+    """
+    for name, entries in database.buckets():
+        for entry in entries:
+            # An earlier revision bump leaves an entry without a value.
+            if name == b"key" and entry.value:
+                yield _key_of(entry.value), len(entry.key) > _REVISION_BYTES, entry
+
+
+class CurrentKeys(Mapping[bytes, KeyValue]):
+    """The keys that an etcd restored from the snapshot would have. The values stay in the file until they are read.
+
+    The constructor and each lookup can raise `InvalidSnapshotError`.
+    """
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._positions: dict[bytes, tuple[int, int]] = {}
+        for key, is_deletion, entry in read_writes(Database(file)):
+            if is_deletion:
+                self._positions.pop(key, None)
+            else:
+                self._positions[key] = (entry.value_start, entry.value_end)
+
+    def __len__(self) -> int:
+        return len(self._positions)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._positions)
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._positions
+
+    def __getitem__(self, key: bytes) -> KeyValue:
+        start, end = self._positions[key]
+        self._file.seek(start)
+        try:
+            fields = decode_fields(self._file.read(end - start))
+        except DamagedError:
+            raise damaged("The database has an entry that is not a key of etcd.") from None
+        # The numbers are those of KeyValue in api/mvccpb/kv.proto.
+        return KeyValue(
+            key=key,
+            create_revision=fields.get(2, 0),
+            mod_revision=fields.get(3, 0),
+            version=fields.get(4, 0),
+            value=fields.get(5, b""),
+            lease=fields.get(6, 0),
+        )
 
 
 class _History:
@@ -158,7 +214,8 @@ def _key_of(key_value: bytes) -> bytes:
     raise damaged("The database has an entry that is not a key of etcd.")
 
 
-def _main_revision(encoded: bytes) -> int:
+def main_revision(encoded: bytes) -> int:
+    """Return the revision in the name of an entry. Raises `InvalidSnapshotError`."""
     revision = int.from_bytes(encoded[:8], "big")
     if revision > _MAX_REVISION:
         raise damaged("The database has an invalid revision.")

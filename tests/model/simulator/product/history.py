@@ -62,6 +62,7 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
         "recoveryWindows" in raw.get("status", {}) for raw in scene.objects("EtcdBackupSchedule")
     ),
     "a replayed backup": lambda scene: any(item.manifest.replayed_from for item in scene.world.bucket.history),
+    "a completed key restore": lambda scene: scene.names("EtcdKeyRestore", "Completed"),
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
     "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
     "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",

@@ -34,6 +34,7 @@ from model.simulator.etcd import Etcd
 from model.simulator.kubernetes import RUN_BY, owner_reference
 from model.simulator.product.backup_store import ObjectStore, no_blocks
 from model.simulator.product.continuous import Replays, run_async
+from model.simulator.product.key_restores import KeyRestores
 from model.simulator.restores import Backup
 from model.simulator.store import Store
 from support.helpers import agent_error, agent_result
@@ -68,8 +69,11 @@ class KeyReader:
 class Jobs:
     """Runs every Job. A pod starts in one pass and finishes in the next."""
 
-    def __init__(self, store: Store, etcd: Etcd, bucket: ObjectStore, replays: Replays) -> None:
+    def __init__(
+        self, store: Store, etcd: Etcd, bucket: ObjectStore, replays: Replays, key_restores: KeyRestores
+    ) -> None:
         self._replays = replays
+        self._key_restores = key_restores
         self._store = store
         self._etcd = etcd
         self._bucket = bucket
@@ -177,6 +181,8 @@ class Jobs:
             work = check(self._bucket, environment[NAME_VARIABLE], needs_deletion=needs_deletion)
         elif container["command"][-1] == "find-latest":
             work = find_latest(self._bucket)
+        elif "restore-keys" in container["command"]:
+            work = self._key_restores.run(environment)
         elif "replay" in container["command"]:
             work = self._replays.run(container)
         elif container["command"][-1] in ("remove", "prune"):

@@ -45,6 +45,8 @@ class Ledger:
     of_tenant: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: By request ID and whether it is a rollback.
     restores: dict[tuple[str, bool], RestoreIntent] = field(default_factory=dict)
+    #: By the UID of an EtcdKeyRestore, when the user confirmed its preview, and the cluster's keys at that time.
+    key_restores: dict[str, tuple[datetime, frozenset[str]]] = field(default_factory=dict)
     #: The clusters whose `spec.bootstrap.from` the user has chosen since a cluster of that name last had a leader.
     chosen_backups: set[str] = field(default_factory=set)
     #: The clusters whose recovery the user requested during the present loss of quorum.

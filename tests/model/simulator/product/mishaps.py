@@ -13,7 +13,14 @@ from model.simulator.product.world import TENANTS
 
 _CLOCK_OFFSETS = (timedelta(minutes=1), timedelta(minutes=-1), timedelta(hours=5), timedelta(days=-3))
 #: The kinds that refer to a cluster.
-_DEPENDENT_KINDS = ("ApiServerBinding", "EtcdBackup", "EtcdBackupSchedule", "EtcdRestore", "EtcdMigration")
+_DEPENDENT_KINDS = (
+    "ApiServerBinding",
+    "EtcdBackup",
+    "EtcdBackupSchedule",
+    "EtcdRestore",
+    "EtcdKeyRestore",
+    "EtcdMigration",
+)
 
 
 def _fail_writes(scene: Scene) -> None:

@@ -220,6 +220,23 @@ def _recover_point_in_time(scene: Scene) -> None:
     world.user.restore(scene.new_name("restore"), source, recoveryTarget=target, safetySnapshot=scene.chance(0.7))
 
 
+def _restore_keys(scene: Scene) -> None:
+    """Delete keys, preview their restore, and usually confirm it. The application may keep writing during a Replace."""
+    world, name = scene.world, scene.new_name("keys")
+    if scene.chance(0.7):
+        world.user.delete_all_keys(scene.cluster)
+    mode = scene.random.choice(["Missing", "Replace"])
+    is_stopped = mode == "Replace" and scene.cluster in world.applications and scene.chance(0.7)
+    world.applications -= {scene.cluster} if is_stopped else set()
+    world.user.restore_keys(name, choose_backup(scene), mode=mode)
+    world.run(3)
+    if scene.chance(0.8):
+        world.user.confirm_key_restore(name)
+    if is_stopped:
+        world.run(scene.random.choice([0, 6]))
+        world.applications.add(scene.cluster)
+
+
 def _have_restore(scene: Scene) -> None:
     _have_backup(scene)
     scene.world.run(4)
@@ -402,6 +419,14 @@ OPERATIONS: dict[str, Operation] = {
             "recoveryTarget" in raw["spec"]
             and raw.get("status", {}).get("phase") not in (None, *FINISHED_RESTORE_PHASES)
             for raw in scene.objects("EtcdRestore")
+        ),
+    ),
+    "key restore": Operation(
+        prepare=_have_backup,
+        start=_restore_keys,
+        revert=_delete_unfinished("EtcdKeyRestore"),
+        is_active=lambda scene: scene.names(
+            "EtcdKeyRestore", "Previewing", "AwaitingConfirmation", "Snapshotting", "Restoring"
         ),
     ),
     "rollback": Operation(

@@ -17,6 +17,8 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
 from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.continuous.windows import Base, find_windows
+from etcd_operator.core.etcd.model import GuardedWrite
+from etcd_operator.core.keyspace.protocol import KeyRestoreTask
 from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
@@ -55,6 +57,7 @@ class Promises:
     def __init__(self, world: ProductWorld) -> None:
         self._world = world
         world.replays.on_result = self._check_replay
+        world.key_restores.on_write = self._check_restored_key
         self._ledger = world.ledger
         #: By the ID of a restored etcd cluster, the request for which its data was staged.
         self._staged_for: dict[int, RestoreRequest | None] = {}
@@ -233,6 +236,21 @@ class Promises:
             is_saved = any(lost & intent.keys <= backup.keys for backup in self._world.bucket.history)
             require(3, is_saved, f"{request.id} ran without its safety snapshot")
 
+    def _check_restored_key(self, task: KeyRestoreTask, leader: Process, write: GuardedWrite) -> None:
+        key = write.key.decode()
+        require(3, task.uid in self._ledger.key_restores, f"nobody confirmed the write of {key}")
+        confirmed_at, known_keys = self._ledger.key_restores[task.uid]
+        require(3, self._world.now - confirmed_at < MAX_CONSENT_AGE, f"{key} was written days after the confirmation")
+        require(7, key.startswith(f"{task.selection.prefix}/"), f"{key} was not selected")
+        if write.value is None:
+            require(3, task.replaces, f"{key} was deleted in the mode Missing")
+            is_later = key in self._ledger.written_to[cluster_of(leader.name)] - known_keys
+            require(3, not is_later, f"{key} was deleted, but was written after the confirmation")
+            snapshots = (backup for backup in self._world.bucket.backups.values() if backup.manifest.safety_snapshot)
+            require(1, any(key in backup.keys for backup in snapshots), f"{key} was deleted without a safety snapshot")
+            self._ledger.give_up({key})
+            self._ledger.wiped_keys.add(key)
+
     def _check_recovery(self, data: Data, log_entries: set[str]) -> None:
         cluster = next(name for name, cluster_id in self._running_id.items() if cluster_id == data.cluster_id)
         require(3, cluster in self._ledger.recoveries, f"nobody requested a recovery from this outage of {cluster}")
@@ -291,6 +309,7 @@ class Promises:
             "EtcdBackup": self._check_ready_backup,
             "EtcdBackupSchedule": self._check_ready_schedule,
             "EtcdRestore": self._check_ready_restore,
+            "EtcdKeyRestore": self._check_ready_key_restore,
             "EtcdMigration": self._check_ready_migration,
         }
         is_current = (raw.get("status") or {}).get("observedGeneration") == raw["metadata"]["generation"]
@@ -392,6 +411,10 @@ class Promises:
         intent = self._ledger.restores.get((restore.request_id, False))
         if intent is not None and restore.spec.cluster_ref and not restore.spec.rollback:
             require(2, intent.has_run, f"restore {restore.metadata.name} is Ready, but did not run")
+
+    def _check_ready_key_restore(self, raw: Manifest) -> None:
+        name = raw["metadata"]["name"]
+        require(2, raw["metadata"]["uid"] in self._ledger.key_restores, f"{name} is Ready, but was never confirmed")
 
     def _check_ready_migration(self, raw: Manifest) -> None:
         require(2, self._ledger.has_migrated, "the migration is Ready, but has not switched")

@@ -9,6 +9,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.base import API_VERSION, ApiModel
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -39,7 +40,15 @@ SCHEDULE_MINUTES = 30
 _UNSUPPORTED_FLAG = f"--etcd-servers-overrides=/events#{FOREIGN_ETCD}"
 _MODELS: Mapping[str, type[ApiModel]] = {
     model.__name__: model
-    for model in (EtcdCluster, EtcdBackup, EtcdBackupSchedule, EtcdRestore, ApiServerBinding, EtcdMigration)
+    for model in (
+        EtcdCluster,
+        EtcdBackup,
+        EtcdBackupSchedule,
+        EtcdRestore,
+        EtcdKeyRestore,
+        ApiServerBinding,
+        EtcdMigration,
+    )
 }
 
 
@@ -261,14 +270,24 @@ class User:
         spec = {"schedule": f"*/{SCHEDULE_MINUTES} * * * *", "retention": {"keepLast": keep_last}}
         self.create("EtcdBackupSchedule", name, {**_backup_spec(name, encrypted=encrypted), **spec, **fields})
 
-    def restore(self, name: str, source: Manifest, **fields: Any) -> None:
+    def restore(self, name: str, source: Manifest, kind: str = "EtcdRestore", **fields: Any) -> None:
         """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""
         cluster = cluster_of(name)
         target = {} if "newCluster" in fields else {"clusterRef": {"name": cluster}}
         stored = self._world.bucket.backups.values()
         if any(backup.manifest.recipients and backup.manifest.cluster == cluster for backup in stored):
             fields["decryption"] = {"identityRef": {"name": cluster + IDENTITY_SUFFIX}}
-        self.create("EtcdRestore", name, {**target, "from": source, **fields})
+        self.create(kind, name, {**target, "from": source, **fields})
+
+    def restore_keys(self, name: str, source: Manifest, prefix: str = "/app", **fields: Any) -> None:
+        self.restore(name, source, "EtcdKeyRestore", keys={"prefix": prefix}, **fields)
+
+    def confirm_key_restore(self, name: str) -> None:
+        raw = self._store.get("EtcdKeyRestore", name)
+        if raw and raw.get("status", {}).get("phase") == "AwaitingConfirmation":
+            keys = frozenset(self._ledger.written_to[cluster_of(name)])
+            self._ledger.key_restores[raw["metadata"]["uid"]] = (self._world.now, keys)
+            self.edit("EtcdKeyRestore", name, confirm=raw["status"]["preview"]["id"])
 
     def restore_foreign_data(self, name: str, *, keys: int, is_import: bool) -> None:
         """Restore a snapshot file, or a backup of an etcd cluster in another Kubernetes cluster."""

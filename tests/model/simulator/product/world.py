@@ -1,4 +1,4 @@
-"""The whole product in one simulation: all six controllers, four EtcdClusters, a store, two tenants, and a source etcd.
+"""The whole product in one simulation: all controllers, four EtcdClusters, a store, two tenants, and a source etcd.
 
 The store has one name space for each kind, so every object has a name that is unique across namespaces. The proxy and
 kubeadm targets are not simulated.
@@ -21,6 +21,7 @@ from model.simulator.product.api_servers import ApiServer
 from model.simulator.product.backup_store import ObjectStore
 from model.simulator.product.continuous import Recorders, Replays
 from model.simulator.product.jobs import Jobs
+from model.simulator.product.key_restores import KeyRestores
 from model.simulator.product.ledger import Ledger
 from model.simulator.product.work_queue import WorkQueue
 from model.simulator.store import Store
@@ -76,7 +77,8 @@ class ProductWorld:
         self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
         self.recorders = Recorders(self.kubernetes, self.bucket)
         self.replays = Replays(self.kubernetes, self.bucket)
-        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.replays)
+        self.key_restores = KeyRestores(self.kubernetes, self.bucket)
+        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.replays, self.key_restores)
         self.source = Source(version="3.6.16", values=["/source/0"])
         self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)
         self.kubernetes.sync_migration_pod = self.migration_pods.sync
@@ -210,7 +212,7 @@ class ProductWorld:
         return dict((self.store.get(kind, name) or {}).get("status") or {})
 
     def own_objects(self) -> list[Manifest]:
-        """Return the objects of the operator's six kinds."""
+        """Return the objects of the operator's own kinds."""
         return [raw for raw in self.store.all() if raw.get("apiVersion", "").startswith("externaletcd.io/")]
 
     def describe(self) -> str:

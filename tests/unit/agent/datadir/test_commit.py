@@ -11,9 +11,9 @@ import pytest
 
 from etcd_operator.agent.__main__ import main
 from etcd_operator.agent.datadir import commit
-from etcd_operator.agent.datadir.protobuf import encode_fields
 from etcd_operator.agent.datadir.wal import HardState, Kind, Log, crc32c, frame
 from etcd_operator.core.helper.protocol import EXIT_RETRYABLE
+from etcd_operator.core.protobuf import encode_fields
 from support.helpers import agent_result
 
 Record = tuple[Kind, bytes]

@@ -9,9 +9,9 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
-from etcd_operator.controllers.restore.plan.latest import search_task
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun
+from etcd_operator.core.continuous.source_search import search_task
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.steps import Create

@@ -7,7 +7,7 @@
   resources: [etcdclusters]
   verbs: [create, patch]
 - apiGroups: [externaletcd.io]
-  resources: [etcdbackupschedules]
+  resources: [etcdbackupschedules, etcdkeyrestores]
   verbs: [get, list, watch]
 # patch: set the finalizer that cancels a restore when it is deleted.
 # create, delete: load the snapshot of an EtcdMigration.
@@ -44,6 +44,7 @@
   - etcdclusters/status
   - etcdbackupschedules/status
   - etcdrestores/status
+  - etcdkeyrestores/status
   - apiserverbindings/status
   - etcdmigrations/status
   verbs: [patch]

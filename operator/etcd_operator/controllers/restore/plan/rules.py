@@ -16,18 +16,13 @@ from etcd_operator.api.cluster.spec import DEFAULT_VERSION, EtcdCluster
 from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, TOO_LARGE
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent
-from etcd_operator.controllers.restore.plan.steps import (
-    build_cluster,
-    build_safety_snapshot,
-    mark_damaged_backup,
-    set_request,
-    submit,
-)
+from etcd_operator.controllers.restore.plan.steps import build_cluster, mark_damaged_backup, set_request, submit
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.kube.conditions import Event, find_condition
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
@@ -304,7 +299,10 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
     readable = available is not None and (available.status == "True" or available.reason in _READ_ONLY_REASONS)
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
-        create = Create(manifest=build_safety_snapshot(observed), may_exist=True)
+        assert isinstance(observed.source, RestoreSource)
+        recipients = snapshot_recipients(observed.schedule_recipients, observed.source, observed.identity)
+        manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, observed.source, recipients)
+        create = Create(manifest=manifest, may_exist=True)
         return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
     if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
         return None

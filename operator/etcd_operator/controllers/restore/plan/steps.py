@@ -4,11 +4,11 @@ from dataclasses import dataclass, field
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
-from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, RestoreSource
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.restorable import damaged_backup_status
 from etcd_operator.core.kube.conditions import Event, as_json
-from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_FINALIZER, RESTORE_SOURCE, Manifest
+from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import sentences
 from etcd_operator.core.steps import MergePatch, Step, describe_object, update_metadata
 
@@ -50,32 +50,6 @@ def mark_damaged_backup(observed: Observation) -> tuple[Step, ...]:
     status = damaged_backup_status(EtcdBackup.model_validate(observed.damaged_backup), observed.damage, observed.at)
     reason = f"EtcdRestore {observed.restore.metadata.name} rejected this backup: {sentences(observed.damage)}"
     return (MarkDamaged(backup=observed.damaged_backup, status=as_json(status), reason=reason),)
-
-
-def build_safety_snapshot(observed: Observation) -> Manifest:
-    """Build the EtcdBackup that saves the pre-restore data to the same store as the source backup.
-
-    It has no owner and never expires, because only the user knows when that data is no longer needed.
-    """
-    assert isinstance(observed.source, RestoreSource)
-    store = observed.source.location.store.model_dump(by_alias=True, exclude_none=True, mode="json")
-    spec: Manifest = {"clusterRef": {"name": observed.cluster_name}, "store": store}
-    annotations = {}
-    if observed.snapshot_recipients:
-        spec["encryption"] = {"recipients": list(observed.snapshot_recipients)}
-    elif observed.restore.spec.from_.location and observed.source.location.name:
-        annotations[RESTORE_SOURCE] = observed.source.location.name
-    return {
-        "apiVersion": f"{GROUP}/v1alpha1",
-        "kind": "EtcdBackup",
-        "metadata": {
-            "name": observed.snapshot_name,
-            "namespace": observed.restore.metadata.namespace,
-            "labels": {SAFETY_SNAPSHOT_LABEL: observed.restore.metadata.name},
-            "annotations": annotations,
-        },
-        "spec": spec,
-    }
 
 
 def build_cluster(observed: Observation, source: RestoreSource) -> Manifest:

@@ -59,7 +59,7 @@ def describe_nospace_alarm(state: ClusterState) -> str | None:
     if not all(has_room(state, report.db_size_in_use) for _, report in member_reports(state)):
         return (
             f"{prefix} Raise spec.options.quotaBackendBytes, or delete keys and compact the history. Writes resume "
-            "automatically when space is available."
+            f"automatically when space is available. {_usage_hint(state)}"
         )
     status = defragmentation_status(state)
     if status.run and status.run.phase == "Failed" and members_with_reclaimable_space(state):
@@ -75,7 +75,7 @@ def quota_usage_warning(state: ClusterState) -> str | None:
         return None
     return (
         f"The database of {' and '.join(names)} takes more than {NEAR_QUOTA_FRACTION:.0%} of "
-        f"{_describe_quota(state)}. The cluster rejects writes when the quota is reached."
+        f"{_describe_quota(state)}. The cluster rejects writes when the quota is reached. {_usage_hint(state)}"
     )
 
 
@@ -84,6 +84,10 @@ def _nospace_alarms(state: ClusterState) -> list[Alarm]:
     known_ids = state.membership.listed_ids
     alarms = (alarm for alarm in state.membership.alarms if alarm.kind is AlarmKind.NOSPACE)
     return sorted((alarm for alarm in alarms if alarm.member_id in known_ids), key=lambda alarm: alarm.member_id)
+
+
+def _usage_hint(state: ClusterState) -> str:
+    return f"Run `kubectl etcd usage {state.applied.names.name}` to see what takes the space."
 
 
 def _describe_quota(state: ClusterState) -> str:

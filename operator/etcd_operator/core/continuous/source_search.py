@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.key_restore import AnyRestore
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.lineage import cluster_lineage
@@ -24,7 +25,7 @@ from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.problem import Problem, sentences
 
 
-def search_task(restore: EtcdRestore, store: Store, cluster: EtcdCluster | None) -> StoreTask:
+def search_task(restore: AnyRestore, store: Store, cluster: EtcdCluster | None) -> StoreTask:
     """Describe the search. Its pod has the settings of the cluster's helper pods, even if that cluster is new."""
     spec = _target_spec(restore, cluster)
     return StoreTask(
@@ -36,7 +37,7 @@ def search_task(restore: EtcdRestore, store: Store, cluster: EtcdCluster | None)
     )
 
 
-def replay_run(restore: EtcdRestore, source: ReplaySource, cluster: EtcdCluster | None) -> StoreRun:
+def replay_run(restore: AnyRestore, source: ReplaySource, cluster: EtcdCluster | None) -> StoreRun:
     """Describe the replay for `spec.recoveryTarget`."""
     assert restore.spec.recovery_target is not None
     spec = _target_spec(restore, cluster)
@@ -46,10 +47,11 @@ def replay_run(restore: EtcdRestore, source: ReplaySource, cluster: EtcdCluster 
     )
 
 
-def _target_spec(restore: EtcdRestore, cluster: EtcdCluster | None) -> EtcdClusterSpec:
+def _target_spec(restore: AnyRestore, cluster: EtcdCluster | None) -> EtcdClusterSpec:
     if cluster and restore.spec.cluster_ref:
         return cluster.spec
-    fields = restore.spec.new_cluster.spec if restore.spec.new_cluster else {}
+    new_cluster = restore.spec.new_cluster if isinstance(restore, EtcdRestore) else None
+    fields = new_cluster.spec if new_cluster else {}
     try:
         # The API server has not pruned these fields. A Python name such as pod_template would evade admission policies.
         return EtcdClusterSpec.model_validate(fields, by_alias=True, by_name=False)
@@ -58,7 +60,7 @@ def _target_spec(restore: EtcdRestore, cluster: EtcdCluster | None) -> EtcdClust
 
 
 def found_source(
-    restore: EtcdRestore, search: StoreRun, cluster: EtcdCluster | None, now: datetime
+    restore: AnyRestore, search: StoreRun, cluster: EtcdCluster | None, now: datetime
 ) -> RestoreSource | Problem:
     """Return the backup that the pod has selected or produced, or why there is none."""
     store, result = search.task.store, search.result
@@ -69,7 +71,7 @@ def found_source(
     if isinstance(search.task, ReplayPod):
         return recovered_source(search, now)
     if isinstance(result, Failed) and result.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.BACKUP_NOT_FOUND):
-        advice = "Create another EtcdRestore, with location.name if you want to choose the backup."
+        advice = f"Create another {restore.kind}, with location.name if you want to choose the backup."
         message = sentences("No data was restored.", result.message, advice)
         return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
     cause = search.describe_problem(now)
@@ -81,7 +83,7 @@ def found_source(
     )
 
 
-def _describe_doubt(restore: EtcdRestore, manifest: Mapping[str, Any], replaced: EtcdCluster) -> str:
+def _describe_doubt(restore: AnyRestore, manifest: Mapping[str, Any], replaced: EtcdCluster) -> str:
     """Return why a backup that the user has not named should not replace the cluster's data, or ""."""
     source, target = restore.spec.from_, restore.spec.recovery_target
     backup = manifest["replayed_from"] or manifest["name"]
@@ -91,14 +93,14 @@ def _describe_doubt(restore: EtcdRestore, manifest: Mapping[str, Any], replaced:
         return (
             f"Backup {backup} is from {manifest['namespace']}/{manifest['cluster']}, and unrelated to the data of "
             f"EtcdCluster {replaced.metadata.name}. Check the store's prefix or path. To use that backup, create "
-            "another EtcdRestore with location.name."
+            f"another {restore.kind} with location.name."
         )
     # The store does not show a restore that happened while nothing was recorded.
     if target and target.latest and manifest["cluster_id"] in former_cluster_ids(replaced.status.restore_history or ()):
         return (
             f"The recording ends at {manifest['started_at']}, and EtcdCluster {replaced.metadata.name} was restored or "
-            f"recovered after that. To return to the end of that recording, create another EtcdRestore with {backup} "
-            "in from.backupRef or from.location.name."
+            f"recovered after that. To return to the end of that recording, create another {restore.kind} with "
+            f"{backup} in from.backupRef or from.location.name."
         )
     return ""
 

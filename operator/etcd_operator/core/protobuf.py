@@ -1,6 +1,9 @@
-"""A schemaless protobuf codec for varint and length-delimited fields, which are all that etcd's WAL needs."""
+"""A schemaless protobuf codec for varint and length-delimited fields.
 
-from collections.abc import Mapping
+etcd's files and the metadata of Kubernetes objects need no other types.
+"""
+
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 _WIRE_VARINT, _WIRE_BYTES = 0, 2
@@ -12,24 +15,31 @@ class DamagedError(Exception):
 
 def decode_fields(encoded: bytes) -> dict[int, Any]:
     """Return the values by field number. Strings and nested messages stay bytes. Raises `DamagedError`."""
-    values: dict[int, Any] = {}
+    return dict(_fields(encoded))
+
+
+def decode_repeated(encoded: bytes, number: int) -> list[Any]:
+    """Return all values of a repeated field of strings or messages. Raises `DamagedError`."""
+    return [value for field, value in _fields(encoded) if field == number]
+
+
+def _fields(encoded: bytes) -> Iterator[tuple[int, Any]]:
     offset, end = 0, len(encoded)
     try:
         while offset < end:
             key, offset = _decode_varint(encoded, offset)
             value, offset = _decode_varint(encoded, offset)
             if key & 7 == _WIRE_VARINT:
-                values[key >> 3] = value
+                yield key >> 3, value
             elif key & 7 == _WIRE_BYTES:
                 start, offset = offset, offset + value
-                values[key >> 3] = encoded[start:offset]
+                yield key >> 3, encoded[start:offset]
             else:
                 raise DamagedError(f"a field has the unsupported wire type {key & 7}")
     except IndexError:
         offset = end + 1
     if offset > end:
         raise DamagedError("a field is truncated")
-    return values
 
 
 def _decode_varint(encoded: bytes, offset: int) -> tuple[int, int]:

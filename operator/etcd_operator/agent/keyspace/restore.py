@@ -1,0 +1,279 @@
+"""Compare some keys of a backup with a running etcd, and either report the preview or write the keys.
+
+The program reads the snapshot file directly. A temporary etcd would add nothing but a version to match.
+"""
+
+import asyncio
+import hashlib
+import json
+import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.backup.save import read_tls_identity
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.restore.fetch import check_node_space, fetch
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.keyspace import read_pages
+from etcd_operator.clients.etcd.limits import MAX_MIGRATED_VALUE_BYTES
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION, Endpoint, GuardedWrite, KeyValue, MemberReport, hex_id
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_SNAPSHOT, TASK_VARIABLE, ErrorCode
+from etcd_operator.core.keyspace.changes import (
+    OTHER_KEYS,
+    Change,
+    Changes,
+    Comparison,
+    KeyFacts,
+    check_no_other_writer,
+    other_writer_error,
+    plan_missing,
+    plan_replace,
+)
+from etcd_operator.core.keyspace.layout import printable
+from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
+from etcd_operator.core.keyspace.selection import RefusedError, ranges_to_compare, select_keys
+from etcd_operator.core.keyspace.transactions import build_transactions
+from etcd_operator.core.snapshot.database import CurrentKeys
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+
+#: How long a prefix must have no writes before a Replace. A kube-apiserver renews its leases every 10 seconds.
+QUIET_SECONDS = 20.0
+#: etcd loads all values of a page at once.
+_KEYS_PER_PAGE = 64
+#: A value takes whole pages of the database, or shares pages that are not full.
+_SPACE_FACTOR = 1.5
+#: The lists in a result must fit into the termination message of 4 KiB together.
+_MAX_COUNTS_BYTES, _MAX_TEXTS_BYTES = 1600, 1500
+_MAX_TEXTS = 50
+_MIB = 2**20
+
+
+async def main(folder: Path) -> dict[str, Any]:
+    """Run the task in the environment. See `core.keyspace.protocol` for the result. Raises `AgentError`."""
+    task = TypeAdapter(KeyRestoreTask).validate_json(os.environ[TASK_VARIABLE])
+    store, name, path = open_store(os.environ), os.environ[NAME_VARIABLE], folder / SCRATCH_SNAPSHOT
+    manifest = await restorable_manifest(store, name)
+    if refusal := describe_unusable_backup(task, manifest):
+        return {"refusal": refusal}
+    path.unlink(missing_ok=True)  # An earlier attempt did not flush the file.
+    check_node_space(folder, manifest.snapshot_bytes, copies=1)
+    if (await fetch(store, name, path))["snapshot_sha256"] != manifest.snapshot_sha256:
+        raise AgentError(ErrorCode.STORE_ERROR, f"Backup {name} changed during the download.")
+    tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
+    try:
+        with path.open("rb") as file:
+            backup = await asyncio.to_thread(CurrentKeys, file)
+            async with EtcdClient(max_value_bytes=MAX_MIGRATED_VALUE_BYTES) as client:
+                endpoint = Endpoint(address=task.address, tls=tls)
+                return await KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint).run()
+    except InvalidSnapshotError as error:
+        raise AgentError(error.code, f"Cannot read backup {name}. {error}", retryable=False) from error
+
+
+def describe_unusable_backup(task: KeyRestoreTask, manifest: BackupManifest) -> str:
+    """Return why the keys of this backup must not be mixed with those of the cluster, or ""."""
+    if task.sha256 not in ("", manifest.snapshot_sha256):
+        return f"Backup {manifest.name} in the store is not the one that was selected: its digest has changed."
+    if manifest.cluster_id not in task.lineage:
+        return (
+            f"Backup {manifest.name} is from {manifest.namespace}/{manifest.cluster} with the etcd cluster ID "
+            f"{manifest.cluster_id}, and unrelated to the data of this cluster. Choose another backup. To replace all "
+            "data with that backup, use an EtcdRestore."
+        )
+    if manifest.corrupt:
+        return f"etcd reported inconsistent data when backup {manifest.name} was taken. Choose another backup."
+    return ""
+
+
+class KeyRestore:
+    """One attempt of a task. `backup` has all keys of the snapshot with the digest `sha256`."""
+
+    def __init__(
+        self,
+        task: KeyRestoreTask,
+        backup: Mapping[bytes, KeyValue],
+        sha256: str,
+        client: EtcdClient,
+        endpoint: Endpoint,
+    ) -> None:
+        self._task = task
+        self._backup = backup
+        self._sha256 = sha256
+        self._client = client
+        self._endpoint = endpoint
+
+    async def run(self) -> dict[str, Any]:
+        """Return the pod's result. Raises `AgentError` if another attempt may succeed."""
+        try:
+            if self._task.confirmed:
+                return {"result": await self._write(self._task.confirmed)}
+            return await self._preview()
+        except RefusedError as error:
+            return {"refusal": str(error)}
+        except EtcdError as error:
+            raise AgentError(ErrorCode.ETCD_ERROR, f"A request to etcd failed: {error.message}.") from error
+
+    async def _preview(self) -> dict[str, Any]:
+        comparison = await self._compare()
+        changes = self._plan(comparison)
+        preview = {
+            "id": self._preview_id(comparison, changes),
+            "revision": comparison.preview_revision,
+            "resources": _limit_counts(changes.count_by_resource(comparison)),
+            "conflicts": _limit_texts(changes.conflicts),
+        }
+        try:
+            if not changes.writes:
+                raise RefusedError(
+                    f"There is nothing to restore: all {len(changes.skipped)} selected keys of the backup are skipped. "
+                    "If objects are missing, choose a backup or a time from before their deletion."
+                )
+            await self._prepare(comparison, changes)
+            if self._task.replaces:
+                await asyncio.sleep(QUIET_SECONDS)
+                check_no_other_writer(await self._read_again(comparison), self._task.selection)
+        except RefusedError as error:
+            return {"preview": preview, "refusal": str(error)}
+        return {"preview": preview}
+
+    async def _write(self, confirmed: ConfirmedPreview) -> dict[str, Any]:
+        comparison = await self._compare()
+        if self._task.replaces:
+            check_no_other_writer(comparison, self._task.selection)
+        changes = self._plan(comparison)
+        if self._preview_id(comparison, changes) != confirmed.id:
+            raise RefusedError(
+                "The preview is out of date. A selected key was deleted after it, or the conflicts have changed."
+            )
+        transactions = await self._prepare(comparison, changes)
+        if self._pending(comparison, changes) and datetime.now(UTC) > confirmed.expires_at:
+            raise RefusedError("The restore expired before its pod could write (spec.timeout).")
+        rejected = []
+        for number, transaction in enumerate(transactions, 1):
+            rejected += await self._send(transaction)
+            if rejected and self._task.replaces:
+                raise other_writer_error(comparison, rejected[0])
+            print(f"Sent {number} of {len(transactions)} transactions.", flush=True)
+        comparison = await self._read_again(comparison)
+        if self._task.replaces:
+            check_no_other_writer(comparison, self._task.selection)
+            if remaining := self._plan(comparison).writes:
+                raise other_writer_error(comparison, remaining[0].key)
+            return {"keys": len(changes.writes)}
+        recreated = [comparison.describe(key) for key in rejected if _is_recreated(comparison, key)]
+        return {"keys": len(changes.writes) - len(recreated), "recreated": _limit_texts(recreated)}
+
+    async def _compare(self) -> Comparison:
+        selection = self._task.selection
+        layout = selection.layout_of(self._backup)
+        selected = {key: KeyFacts.of(self._backup[key], layout) for key in select_keys(self._backup, selection, layout)}
+        revision = self._task.confirmed.revision if self._task.confirmed else await self._read_revision()
+        comparison = Comparison(
+            layout=layout, backup=self._backup, selected=selected, live={}, preview_revision=revision
+        )
+        return await self._read_again(comparison, None if self._task.confirmed else revision)
+
+    async def _read_again(self, comparison: Comparison, revision: int | None = None) -> Comparison:
+        """Read the live keys at one revision, by default the latest."""
+        await self._read_status()
+        revision = revision or await self._read_revision()
+        live = {}
+        for start, end in sorted(ranges_to_compare(self._task.selection, comparison.selected, comparison.layout)):
+            pages = read_pages(self._client, self._endpoint, start, end, revision=revision, max_keys=_KEYS_PER_PAGE)
+            async for page in pages:
+                live |= {pair.key: KeyFacts.of(pair, comparison.layout) for pair in page.pairs}
+        return replace(comparison, live=live)
+
+    async def _read_revision(self) -> int:
+        return (await self._client.range(self._endpoint, b"\0", b"\1", limit=1, keys_only=True)).revision
+
+    async def _read_status(self) -> MemberReport:
+        """The client Service leads to other data after a restore or a quorum recovery."""
+        report = await self._client.status(self._endpoint, timeout=10.0)
+        if hex_id(report.cluster_id) != self._task.cluster_id:
+            raise RefusedError("The cluster was restored, recovered or created again after this restore was requested.")
+        return report
+
+    def _plan(self, comparison: Comparison) -> Changes:
+        return plan_replace(comparison, self._task.selection) if self._task.replaces else plan_missing(comparison)
+
+    def _preview_id(self, comparison: Comparison, changes: Changes) -> str:
+        """A Replace plans fewer writes with each attempt. `check_no_other_writer` protects its preview instead."""
+        digest = hashlib.sha256(f"{self._task.uid}/{self._sha256}/{comparison.preview_revision}".encode())
+        for change in () if self._task.replaces else changes.writes:
+            digest.update(len(change.key).to_bytes(4) + change.key)
+        return digest.hexdigest()[:12]
+
+    def _pending(self, comparison: Comparison, changes: Changes) -> list[Change]:
+        """Return the writes that no earlier attempt has made."""
+        return [change for change in changes.writes if change.action != "create" or change.key not in comparison.live]
+
+    async def _prepare(self, comparison: Comparison, changes: Changes) -> list[list[Change]]:
+        """Return the transactions, if etcd can take them. A NOSPACE alarm would stop the writes of all clients."""
+        report, quota_bytes = await self._read_status(), self._task.quota_bytes
+        if report.alarms:
+            raise RefusedError(f"etcd rejects writes because of a {report.alarms[0].kind} alarm. Resolve that first.")
+        needed_bytes = int(_SPACE_FACTOR * sum(change.size_bytes for change in self._pending(comparison, changes)))
+        if needed_bytes and report.db_size_in_use + needed_bytes > FULL_QUOTA_FRACTION * quota_bytes:
+            raise RefusedError(
+                f"The keys need about {needed_bytes / _MIB:.1f} MiB, and the database already uses "
+                f"{report.db_size_in_use // _MIB} MiB of its quota of {quota_bytes // _MIB} MiB. Raise "
+                "spec.options.quotaBackendBytes of the EtcdCluster, or free space with the help of kubectl etcd usage."
+            )
+        return build_transactions(changes.writes, comparison.resource_of, self._task.limits)
+
+    async def _send(self, transaction: Sequence[Change]) -> list[bytes]:
+        """Return the keys whose guards did not hold."""
+        writes = [
+            GuardedWrite(
+                key=change.key,
+                value=None if change.action == "delete" else self._backup[change.key].value,
+                mod_revision=change.mod_revision,
+            )
+            for change in transaction
+        ]
+        await self._read_status()
+        applied = await self._client.write_guarded(self._endpoint, writes)
+        return [write.key for write, is_applied in zip(writes, applied, strict=True) if not is_applied]
+
+
+def _is_recreated(comparison: Comparison, key: bytes) -> bool:
+    """Return whether another client has created the key. An earlier attempt may have created it instead."""
+    wanted, live = comparison.selected[key], comparison.live.get(key)
+    if live and live.metadata and wanted.metadata:
+        return live.has_other_uid(wanted)
+    return live is None or live.digest != wanted.digest
+
+
+def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:
+    """List the resources with the most writes first. Those that do not fit are added to `OTHER_KEYS`."""
+    listed: list[dict[str, Any]] = []
+    others = Counter[str]()
+    for name, count in sorted(counts.items(), key=lambda item: (item[1]["skip"] - item[1].total(), item[0])):
+        entry = {"name": printable(name.encode()), **count}
+        if name != OTHER_KEYS and _json_bytes([*listed, entry]) <= _MAX_COUNTS_BYTES:
+            listed.append(entry)
+        else:
+            others += count
+    return [*listed, {"name": OTHER_KEYS, **others}] if others else listed
+
+
+def _limit_texts(texts: Sequence[str]) -> list[str]:
+    for count in range(len(texts)):
+        if _json_bytes(texts[: count + 1]) > _MAX_TEXTS_BYTES or count == _MAX_TEXTS:
+            return [*texts[:count], f"{len(texts) - count} more are not listed."]
+    return list(texts)
+
+
+def _json_bytes(value: object) -> int:
+    return len(json.dumps(value, separators=(",", ":")))

@@ -1,0 +1,209 @@
+"""The EtcdKeyRestore resource, from which `crds/etcdkeyrestores.yaml` is generated."""
+
+from typing import Annotated, ClassVar, Literal
+
+from pydantic import Field
+
+from etcd_operator.api.base import (
+    AGE_COLUMN,
+    ATOMIC,
+    MESSAGE_COLUMN,
+    SET,
+    STATUS_COLUMN,
+    ApiModel,
+    Column,
+    KindInfo,
+    LocalObjectReference,
+    Rule,
+)
+from etcd_operator.api.cel import duration_between, immutable
+from etcd_operator.api.cluster.access import NamespaceName
+from etcd_operator.api.continuous import RecoveryTarget
+from etcd_operator.api.encryption import Decryption
+from etcd_operator.api.limits import LongText, ShortText, Truncated
+from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
+from etcd_operator.api.restore import (
+    DEFAULT_RESTORE_TIMEOUT,
+    MAX_RESTORE_TIMEOUT,
+    RESTORE_NAME_RULE,
+    SOURCE_RULES,
+    EtcdRestore,
+    RestoreFrom,
+    RestoreSource,
+)
+from etcd_operator.api.units import Duration
+
+KeyRestoreMode = Literal["Missing", "Replace"]
+KeyRestorePhase = Literal[
+    "Pending", "Previewing", "AwaitingConfirmation", "Snapshotting", "Restoring", "Completed", "Failed"
+]
+
+_IMMUTABLE = immutable("delete this EtcdKeyRestore and create another")
+_ResourceName = Annotated[str, Field(min_length=1, max_length=253, pattern="^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")]
+_Texts = Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)]
+
+
+class KeySelection(ApiModel):
+    """The keys to restore. A key is selected if it matches one of the namespaces or one of the resources."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "has(self.prefix) || has(self.namespaces) || has(self.resources)",
+            "must specify prefix, namespaces or resources",
+        ),
+        _IMMUTABLE,
+    )
+
+    prefix: Annotated[str, Field(min_length=1, max_length=256)] | None = None
+    """Without the other fields, selects this key and all keys below it. Only whole path segments match, so /app does
+    not select /apple.
+
+    With the other fields, the prefix of the API server. It is then required only if several API servers share the etcd.
+    """
+    namespaces: (
+        Annotated[tuple[NamespaceName, ...], Field(min_length=1, max_length=32, json_schema_extra=SET)] | None
+    ) = None
+    """Namespaces of the API server that uses the etcd. Each selects the Namespace object and all objects in it."""
+    resources: (
+        Annotated[tuple[_ResourceName, ...], Field(min_length=1, max_length=32, json_schema_extra=SET)] | None
+    ) = None
+    """Plural names, such as secrets or widgets.example.com. Each selects its objects in all namespaces, and its CRD."""
+
+
+class EtcdKeyRestoreSpec(ApiModel):
+    """Desired state of the key restore."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        *SOURCE_RULES,
+        Rule(
+            "!has(self.from.location) || !has(self.from.location.snapshot)",
+            "is not supported: a snapshot file does not show which cluster it is from",
+            field_path=".from.location.snapshot",
+        ),
+        Rule(
+            "self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)",
+            "may have only a prefix if mode is Replace",
+            field_path=".keys",
+        ),
+    )
+
+    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
+    """EtcdCluster to write to. It keeps running. Immutable."""
+    from_: Annotated[RestoreFrom, Field(alias="from")]
+    """Backup to read. It must have data of this cluster, or of one that the cluster was restored from. Immutable."""
+    recovery_target: Annotated[RecoveryTarget, _IMMUTABLE] | None = None
+    """Point in time to read, as in an EtcdRestore. Immutable."""
+    decryption: Decryption | None = None
+    """Private keys, which an encrypted backup requires."""
+    keys: KeySelection
+    """The keys to restore. Keys with a lease, such as Events, are never restored. Immutable."""
+    mode: Annotated[KeyRestoreMode, _IMMUTABLE] = "Missing"
+    """Missing creates the keys that do not exist, and never overwrites or deletes. Immutable.
+
+    Replace makes keys.prefix equal to the backup, which discards later writes. It takes a safety snapshot first. All
+    clients of the prefix must be stopped from before the preview until the restore has completed.
+    """
+    confirm: Annotated[str, Field(max_length=64)] | None = None
+    """Set to status.preview.id to write the keys. The ID belongs to this object, so a recreated one does not run."""
+    timeout: Annotated[Duration, duration_between("1m", str(MAX_RESTORE_TIMEOUT), "1h"), _IMMUTABLE] = (
+        DEFAULT_RESTORE_TIMEOUT
+    )
+    """Time from the creation of this object within which the writing must start. Immutable."""
+
+
+class KeyCounts(ApiModel):
+    """The planned changes to the keys of one resource."""
+
+    name: ShortText
+    """Name of the Kubernetes resource. Keys that no API server uses count as "(other)"."""
+    create: int = 0
+    """Number of keys to create."""
+    overwrite: int = 0
+    """Number of keys to overwrite."""
+    delete: int = 0
+    """Number of keys to delete."""
+    skip: int = 0
+    """Number of selected keys that exist, have a lease, or conflict with the current data."""
+
+
+class KeyRestorePreview(ApiModel):
+    """What a confirmation allows."""
+
+    id: ShortText
+    """Value for spec.confirm."""
+    revision: int
+    """Revision of the cluster with which the backup was compared."""
+    resources: Annotated[tuple[KeyCounts, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
+    """The changes by resource."""
+    conflicts: _Texts = ()
+    """Objects that do not return as they were in the backup, each with the reason."""
+
+
+class KeyRestoreResult(ApiModel):
+    """What was written."""
+
+    keys: int
+    """Number of keys that were created, overwritten or deleted."""
+    recreated: _Texts = ()
+    """Objects that a controller or a user created after the preview. They were not changed, and have another UID."""
+
+
+class EtcdKeyRestoreStatus(ResourceStatus):
+    """Observed state of the key restore."""
+
+    phase: KeyRestorePhase | None = None
+    """Phase of the restore. Keys are written only in the phase Restoring.
+
+    Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see
+    spec.confirm. Snapshotting: the current data is being backed up. Completed, Failed: the restore has ended.
+    """
+    message: LongText | None = None
+    """Human-readable details of the phase, including any action to take."""
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
+    """etcd cluster ID that the EtcdCluster had when the restore was requested. No other data is written to."""
+    source: RestoreSource | None = None
+    """The selected backup. Newer backups do not change the selection."""
+    preview: KeyRestorePreview | None = None
+    """What a confirmation allows. The restore fails if the keys to write no longer match it."""
+    safety_snapshot: ShortText | None = None
+    """Name of the EtcdBackup of the data from before a Replace. It is retained until you delete it."""
+    result: KeyRestoreResult | None = None
+    """What was written. Present in the phase Completed."""
+    conditions: Conditions = ()
+    """Conditions of the restore. Ready: the keys were written. Degraded: a problem needs attention."""
+
+
+class EtcdKeyRestore(CustomResource):
+    """EtcdKeyRestore writes some keys of a backup to a running EtcdCluster, after a preview and a confirmation.
+
+    Deleting it stops the restore. Keys that were already written remain.
+    """
+
+    info: ClassVar[KindInfo] = KindInfo(
+        kind="EtcdKeyRestore",
+        plural="etcdkeyrestores",
+        short_names=("etcdkeys",),
+        columns=(
+            Column("Cluster", "string", ".spec.clusterRef.name", "Target EtcdCluster"),
+            Column("Backup", "string", ".status.source.location.name", "Selected backup"),
+            Column("Mode", "string", ".spec.mode", "Missing or Replace"),
+            STATUS_COLUMN,
+            AGE_COLUMN,
+            MESSAGE_COLUMN,
+        ),
+    )
+    rules: ClassVar[tuple[Rule, ...]] = (RESTORE_NAME_RULE,)
+
+    kind: Literal["EtcdKeyRestore"] = "EtcdKeyRestore"
+    spec: EtcdKeyRestoreSpec
+    """Desired state of the key restore."""
+    status: EtcdKeyRestoreStatus = Field(default_factory=EtcdKeyRestoreStatus)
+    """Observed state of the key restore."""
+
+    @property
+    def is_finished(self) -> bool:
+        return self.status.phase in ("Completed", "Failed")
+
+
+#: The kinds that select a backup with `spec.from` and `spec.recoveryTarget`.
+AnyRestore = EtcdRestore | EtcdKeyRestore

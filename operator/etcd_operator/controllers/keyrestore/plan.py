@@ -1,0 +1,254 @@
+"""Chooses the next phase and steps of an EtcdKeyRestore. The first rule that returns a plan wins.
+
+The status records the phase Restoring before a pod that writes is created. In any earlier phase, it is therefore true
+that no key was written.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from pydantic import ValidationError
+
+from etcd_operator.api.key_restore import KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
+from etcd_operator.controllers.keyrestore.resources import expiry_of
+from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
+from etcd_operator.core.apiserver.prefixes import overlaps
+from etcd_operator.core.backup.encryption import identity_problem
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import Problem, list_names, sentences
+from etcd_operator.core.steps import Create, Step
+
+#: A source with one of these problems cannot be corrected, because `spec.from` is immutable.
+_FINAL_SOURCE_REASONS = (
+    RestoreReason.BACKUP_AMBIGUOUS,
+    RestoreReason.BACKUP_FAILED,
+    RestoreReason.TARGET_NOT_RECOVERABLE,
+)
+
+
+def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
+    """Delete the pods of earlier phases."""
+    return tuple(step for pod in observed.unneeded_pods for step in delete_store_pod(pod))
+
+
+def plan_key_restore(observed: Observation) -> KeyRestorePlan:
+    """Return the plan for an unfinished restore."""
+    plan = next(filter(None, (rule(observed) for rule in _RULES)), None) or _write_keys(observed)
+    return replace(plan, steps=(*cleanup_steps(observed), *plan.steps))
+
+
+def current_phase(observed: Observation) -> KeyRestorePhase:
+    return observed.restore.status.phase or "Pending"
+
+
+def _progress(phase: KeyRestorePhase, message: str, *steps: Step) -> KeyRestorePlan:
+    return KeyRestorePlan(phase=phase, steps=steps, problem=Problem(reason=phase, message=message, transient=True))
+
+
+def _fail(observed: Observation, reason: str, cause: str) -> KeyRestorePlan:
+    outcome = "No key was written."
+    if current_phase(observed) == "Restoring":
+        outcome = "Some keys may have been written. To continue, create another EtcdKeyRestore."
+        if observed.restore.spec.mode == "Replace":
+            outcome += f" EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
+    return KeyRestorePlan(phase="Failed", problem=Problem(reason=reason, message=sentences(cause, outcome)))
+
+
+def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
+    """Record what the pod has reported. This is first, because a finished restore must not be reported as expired."""
+    outcome = observed.run.result if observed.run else None
+    if isinstance(outcome, Failed) and not outcome.retryable and outcome.code != ErrorCode.DECRYPTION_KEY_MISSING:
+        return _fail(observed, RestoreReason.REFUSED, outcome.message)
+    if not isinstance(outcome, Succeeded):
+        return None
+    fields = outcome.result
+    try:
+        if "refusal" in fields:
+            preview = KeyRestorePreview.model_validate(fields["preview"]) if "preview" in fields else None
+            return replace(_fail(observed, RestoreReason.REFUSED, str(fields["refusal"])), preview=preview)
+        if current_phase(observed) == "Previewing":
+            return _ask_for_confirmation(observed, KeyRestorePreview.model_validate(fields.get("preview")))
+        return _complete(observed, KeyRestoreResult.model_validate(fields.get("result")))
+    except ValidationError:
+        return _fail(observed, RestoreReason.REFUSED, "The pod reported no readable result. Check the agent's image.")
+
+
+def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan:
+    message = f"Restored {result.keys} keys."
+    if observed.restore.spec.mode == "Replace":
+        message = (
+            f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup. You can start their "
+            f"clients. EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
+        )
+    elif result.recreated:
+        message += " status.result.recreated lists the objects that were created again before the restore reached them."
+    return replace(_progress("Completed", message), result=result)
+
+
+def _check_same_data(observed: Observation) -> KeyRestorePlan | None:
+    """A restore never waits for a cluster, because the user has not seen the data that it would get."""
+    name = observed.restore.spec.cluster_ref.name
+    if observed.cluster is None:
+        return _fail(observed, RestoreReason.CLUSTER_NOT_FOUND, f"EtcdCluster {name} does not exist in this namespace.")
+    if observed.requested_cluster_id is None:
+        return _fail(observed, RestoreReason.CLUSTER_NOT_READY, f"EtcdCluster {name} has not bootstrapped.")
+    if observed.current_cluster_id != observed.requested_cluster_id:
+        cause = f"EtcdCluster {name} was created, restored or recovered after this restore was requested."
+        return _fail(observed, RestoreReason.SUPERSEDED, cause)
+    return None
+
+
+def _check_expiry(observed: Observation) -> KeyRestorePlan | None:
+    """A pod that is writing may finish. Its own deadline limits it, and it does not start to write after the expiry."""
+    pod = observed.run.pod if observed.run and current_phase(observed) == "Restoring" else None
+    is_running = pod is not None and not pod.is_terminating and pod.container(STORE_CONTAINER).running is not None
+    if observed.at < expiry_of(observed.restore) or is_running:
+        return None
+    previous = observed.restore.status.message
+    cause = sentences(
+        f"The restore expired after {observed.restore.spec.timeout} (spec.timeout).",
+        f"Its last status was: {previous}" if previous and current_phase(observed) != "AwaitingConfirmation" else None,
+    )
+    return _fail(observed, RestoreReason.EXPIRED, cause)
+
+
+def _check_cluster_active(observed: Observation) -> KeyRestorePlan | None:
+    """Whoever resumes a cluster does not expect its keys to change."""
+    assert observed.cluster is not None
+    if not observed.cluster.spec.paused and not observed.cluster.status.is_down_for_hibernation:
+        return None
+    state = "paused" if observed.cluster.spec.paused else "hibernated"
+    cause = f"EtcdCluster {observed.cluster.metadata.name} is {state}. Resume it, and try again."
+    return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)
+
+
+def _check_one_tenant(observed: Observation) -> KeyRestorePlan | None:
+    """Refuse to replace a prefix that is shorter than that of an API server, because it can have other tenants."""
+    assert observed.cluster is not None
+    if observed.restore.spec.mode != "Replace":
+        return None
+    prefix = (observed.restore.spec.keys.prefix or "").removesuffix("/") + "/"
+    owners = observed.cluster.status.key_prefixes or ()
+    longer = sorted(
+        owner.prefix for owner in owners if overlaps(owner.prefix, prefix) and len(owner.prefix) > len(prefix)
+    )
+    if not longer and prefix != "/":
+        return None
+    cause = sentences(
+        f"Replace restores one tenant, but {prefix} can have the keys of several.",
+        f"Choose one of the prefixes {list_names(longer)}." if longer else "Choose a longer prefix.",
+        "To restore all keys, use an EtcdRestore.",
+    )
+    return _fail(observed, RestoreReason.REFUSED, cause)
+
+
+def _select_source(observed: Observation) -> KeyRestorePlan | None:
+    source = observed.source
+    if isinstance(source, Problem):
+        if source.reason in _FINAL_SOURCE_REASONS:
+            return KeyRestorePlan(phase="Failed", problem=source)
+        return KeyRestorePlan(phase="Pending", problem=source, steps=observed.search.steps() if observed.search else ())
+    assert source is not None
+    if problem := identity_problem(source.location.stored_name, source.recipients or (), observed.identity):
+        # No watch reports a change of the user's Secret.
+        return KeyRestorePlan(
+            phase=current_phase(observed), problem=replace(problem, requeue_after=STORE_POD_POLL_SECONDS)
+        )
+    return None
+
+
+def _preview(observed: Observation) -> KeyRestorePlan | None:
+    if observed.restore.status.preview:
+        return None
+    return _run_pod(observed, "Previewing", "Comparing the backup with the current keys.")
+
+
+def _wait_for_confirmation(observed: Observation) -> KeyRestorePlan | None:
+    preview = observed.restore.status.preview
+    assert preview is not None
+    if observed.restore.spec.confirm == preview.id:
+        return None
+    if current_phase(observed) in ("Snapshotting", "Restoring"):
+        return _fail(observed, RestoreReason.CANCELED, "The confirmation in spec.confirm was withdrawn.")
+    return _ask_for_confirmation(observed, preview)
+
+
+def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> KeyRestorePlan:
+    creations = sum(counts.create for counts in preview.resources)
+    losses = sum(counts.overwrite + counts.delete for counts in preview.resources)
+    confirm = observed.restore.spec.confirm
+    message = sentences(
+        f"The restore would create {creations} keys" + (f", and overwrite or delete {losses}." if losses else "."),
+        "status.preview lists conflicts." if preview.conflicts else None,
+        "The value of spec.confirm is not that of this preview." if confirm not in (None, preview.id) else None,
+        f"To write the keys, set spec.confirm to {preview.id} before {timestamp(expiry_of(observed.restore))}.",
+    )
+    return replace(_progress("AwaitingConfirmation", message), preview=preview)
+
+
+def _ensure_safety_snapshot(observed: Observation) -> KeyRestorePlan | None:
+    restore, snapshot, name = observed.restore, observed.snapshot, snapshot_name(observed.restore)
+    if restore.spec.mode != "Replace":
+        return None
+    assert restore.status.source is not None
+    assert restore.status.preview is not None
+    if current_phase(observed) == "Restoring" and (snapshot is None or snapshot.metadata.deletion_timestamp):
+        # A new snapshot would lack the keys that are already replaced.
+        return _fail(observed, RestoreReason.SNAPSHOT_FAILED, "The safety snapshot was deleted.")
+    message = f"Backing up the current data to EtcdBackup {name}."
+    if snapshot is None:
+        recipients = snapshot_recipients(observed.schedule_recipients, restore.status.source, observed.identity)
+        manifest = build_safety_snapshot(name, restore, restore.status.source, recipients)
+        return _progress("Snapshotting", message, Create(manifest=manifest, may_exist=True))
+    if snapshot.status.phase not in ("Completed", "Failed"):
+        return _progress("Snapshotting", sentences(message, snapshot.status.message))
+    if snapshot.status.phase == "Failed":
+        cause = sentences("Cannot take the safety snapshot.", snapshot.status.message)
+        return _fail(observed, RestoreReason.SNAPSHOT_FAILED, cause)
+    is_complete = (snapshot.status.revision or 0) >= restore.status.preview.revision
+    if (
+        not is_complete
+        or snapshot.status.cluster_id != observed.requested_cluster_id
+        or snapshot.status.warning == "Corrupt"
+    ):
+        cause = f"The safety snapshot {name} may lack current keys, because it is from an outdated or corrupt member."
+        return _fail(observed, RestoreReason.SNAPSHOT_FAILED, cause)
+    return None
+
+
+def _write_keys(observed: Observation) -> KeyRestorePlan:
+    return _run_pod(observed, "Restoring", "Writing the keys.")
+
+
+def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> KeyRestorePlan:
+    """Record the phase, and then run its pod."""
+    assert observed.cluster is not None
+    run, status = observed.run, observed.cluster.status
+    has_client_address = status.endpoints is not None and status.endpoints.client is not None
+    if not (run and run.pod) and (status.phase in ("Restoring", "Recovering") or not has_client_address):
+        waiting = sentences(f"Waiting for EtcdCluster {observed.cluster.metadata.name}.", status.message)
+        problem = Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=waiting, transient=True)
+        return KeyRestorePlan(phase=current_phase(observed), problem=problem)
+    if run is None or current_phase(observed) != phase:
+        return _progress(phase, message)
+    cause = run.describe_problem(observed.at)
+    message = sentences(message, cause and f"Pod {run.task.name} tries again. {cause}")
+    problem = Problem(reason=phase, message=message, transient=not cause, requeue_after=STORE_POD_POLL_SECONDS)
+    return KeyRestorePlan(phase=phase, problem=problem, steps=run.steps())
+
+
+_RULES: tuple[Callable[[Observation], KeyRestorePlan | None], ...] = (
+    _report_outcome,
+    _check_same_data,
+    _check_expiry,
+    _check_cluster_active,
+    _check_one_tenant,
+    _select_source,
+    _preview,
+    _wait_for_confirmation,
+    _ensure_safety_snapshot,
+)

@@ -1,0 +1,110 @@
+"""Builds the pod that previews or writes the keys of an EtcdKeyRestore."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore
+from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.store_access import ETCD_CLIENT_PATH, StoreAccess, with_etcd_client, with_identity
+from etcd_operator.core.backup.store_pod import StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.helper.settings import helper_settings
+from etcd_operator.core.keyspace.container import keyspace_container
+from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.keyspace.transactions import TransactionLimits
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, proxy_selector, selector_labels
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods
+
+SUBCOMMAND = "restore-keys"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class KeyRestorePod(StoreTask):
+    """`identity` names the Secret with the private keys, if any."""
+
+    cluster: str
+    restore: KeyRestoreTask
+    identity: str | None
+    arguments: tuple[str, ...] = (SUBCOMMAND,)
+
+    @property
+    def id(self) -> str:
+        return digest({"backup": self.backup, "restore": self._restore_json, "identity": self.identity})
+
+    @property
+    def _restore_json(self) -> str:
+        return TypeAdapter(KeyRestoreTask).dump_json(self.restore).decode()
+
+    def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
+        access = with_etcd_client(access, self.cluster, has_tls=bool(self.restore.certificate))
+        access = with_identity(access, self.identity) if self.identity else access
+        access, container = keyspace_container(access, image, SUBCOMMAND, self._restore_json)
+        return access, [container]
+
+    def egress_rules(self) -> list[Manifest]:
+        assert self.access is not None
+        etcd = [allow_to(pods(labels(self.cluster)), CLIENT_PORT) for labels in (selector_labels, proxy_selector)]
+        return [*etcd, *allow_dns(), *([] if self.store.volume else [allow_object_store(self.access)])]
+
+
+def pod_name(restore: EtcdKeyRestore) -> str:
+    return store_pod_name(restore, "keys")
+
+
+def expiry_of(restore: EtcdKeyRestore) -> datetime:
+    """Return the time after which the writing must not start."""
+    assert restore.metadata.creation_timestamp is not None
+    return restore.metadata.creation_timestamp + restore.spec.timeout.as_timedelta()
+
+
+def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSource, url: str) -> StoreRun:
+    """Describe the pod. It writes only once the status has recorded the phase Restoring. `url` is etcd's address."""
+    spec, preview = restore.spec, restore.status.preview
+    confirmed = None
+    if preview and restore.status.phase == "Restoring":
+        confirmed = ConfirmedPreview(id=preview.id, revision=preview.revision, expires_at=expiry_of(restore))
+    task = KeyRestoreTask(
+        uid=restore.metadata.uid,
+        address=url.partition("://")[2],
+        certificate=ETCD_CLIENT_PATH if url.startswith("https://") else "",
+        cluster_id=restore.status.cluster_id or "",
+        lineage=tuple(sorted(cluster_lineage(cluster.status))),
+        sha256=source.sha256 or "",
+        selection=Selection(
+            prefix=spec.keys.prefix or "", namespaces=spec.keys.namespaces or (), resources=spec.keys.resources or ()
+        ),
+        replaces=spec.mode == "Replace",
+        quota_bytes=cluster.spec.options.quota_backend_bytes.bytes,
+        limits=_transaction_limits(cluster.spec.options.extra),
+        confirmed=confirmed,
+    )
+    pod = KeyRestorePod(
+        name=pod_name(restore),
+        store=source.location.store,
+        backup=source.location.stored_name,
+        settings=helper_settings(cluster.spec),
+        access=cluster.spec.access,
+        deadline_seconds=int(spec.timeout.total_seconds()),
+        cluster=cluster.metadata.name,
+        restore=task,
+        identity=spec.decryption.identity_ref.name if spec.decryption else None,
+    )
+    return StoreRun(owner=restore, task=pod)
+
+
+def _transaction_limits(extra: dict[str, Any]) -> TransactionLimits:
+    """More operations than the default would only make the response larger than the client accepts."""
+    defaults = TransactionLimits()
+    operations, request_bytes = extra.get("max-txn-ops"), extra.get("max-request-bytes")
+    return TransactionLimits(
+        max_operations=min(operations, defaults.max_operations)
+        if isinstance(operations, int)
+        else defaults.max_operations,
+        max_request_bytes=request_bytes if isinstance(request_bytes, int) else defaults.max_request_bytes,
+    )

@@ -1,0 +1,63 @@
+"""The observed state of an EtcdKeyRestore, and the plan that its rules return."""
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
+from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.backup.encryption import IdentitySecret
+from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import Problem
+from etcd_operator.core.steps import Plan
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Observation:
+    """The objects that one reconcile read.
+
+    Attributes:
+        source: The backup, or why it is unavailable. None after the restore has finished.
+        search: The search for the latest backup or the replay, until the status has recorded its result.
+        run: The pod that previews or writes, in the phases that have one.
+        unneeded_pods: The pods of earlier phases.
+        snapshot: The safety snapshot.
+        schedule_recipients: The public keys that an EtcdBackupSchedule of the cluster encrypts for.
+    """
+
+    restore: EtcdKeyRestore
+    at: datetime
+    cluster: EtcdCluster | None = None
+    source: RestoreSource | Problem | None = None
+    search: StoreRun | None = None
+    run: StoreRun | None = None
+    unneeded_pods: tuple[Pod, ...] = ()
+    identity: IdentitySecret | None = None
+    snapshot: EtcdBackup | None = None
+    schedule_recipients: tuple[str, ...] = ()
+
+    @property
+    def current_cluster_id(self) -> str | None:
+        """The ID of the cluster's data, or None if the cluster does not exist or has not bootstrapped."""
+        return self.cluster.status.bootstrap.cluster_id if self.cluster and self.cluster.status.bootstrap else None
+
+    @property
+    def requested_cluster_id(self) -> str | None:
+        """The `current_cluster_id` when this restore was first observed."""
+        return self.restore.status.cluster_id if self.restore.status.phase else self.current_cluster_id
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class KeyRestorePlan(Plan):
+    """Adds what the status records. `problem` is set in every phase, and has the reason and the message."""
+
+    phase: KeyRestorePhase
+    preview: KeyRestorePreview | None = None
+    result: KeyRestoreResult | None = None
+
+
+def snapshot_name(restore: EtcdKeyRestore) -> str:
+    """Return the name of the safety snapshot."""
+    return f"{restore.metadata.name}-before-{restore.metadata.uid[:8]}"

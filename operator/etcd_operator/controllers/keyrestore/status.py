@@ -1,0 +1,45 @@
+"""Computes the status of an EtcdKeyRestore from one observation and its plan."""
+
+from etcd_operator.api.base import Condition
+from etcd_operator.api.key_restore import EtcdKeyRestoreStatus
+from etcd_operator.api.restore import RestoreSource
+from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.kube.conditions import ConditionState, conditions
+
+
+def build_status(observed: Observation, plan: KeyRestorePlan) -> EtcdKeyRestoreStatus:
+    """Build the status of a restore that had not finished."""
+    assert plan.problem is not None
+    previous, snapshot = observed.restore.status, observed.snapshot
+    has_snapshot = snapshot is not None and snapshot.status.phase == "Completed"
+    return EtcdKeyRestoreStatus(
+        observed_generation=observed.restore.metadata.generation,
+        phase=plan.phase,
+        message=plan.problem.message,
+        cluster_id=observed.requested_cluster_id,
+        source=observed.source if isinstance(observed.source, RestoreSource) else previous.source,
+        preview=plan.preview or previous.preview,
+        safety_snapshot=snapshot.metadata.name if snapshot and has_snapshot else previous.safety_snapshot,
+        result=plan.result,
+        conditions=_conditions(observed, plan),
+    )
+
+
+def _conditions(observed: Observation, plan: KeyRestorePlan) -> tuple[Condition, ...]:
+    assert plan.problem is not None
+    restore, reason, message = observed.restore, plan.problem.reason, plan.problem.message
+    ready = ConditionState("Ready", "True" if plan.phase == "Completed" else "False", reason, message)
+    degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "The restore has no problem.")
+    if not plan.problem.transient:
+        degraded = ConditionState("Degraded", "True", reason, message)
+    return conditions(
+        (degraded, ready), restore.status.conditions, generation=restore.metadata.generation, at=observed.at
+    )
+
+
+def refresh_finished_status(observed: Observation) -> EtcdKeyRestoreStatus:
+    """Update the generation after a change of the spec, because `kubectl wait` ignores older generations."""
+    status, update = observed.restore.status, {"observed_generation": observed.restore.metadata.generation}
+    refreshed = tuple(condition.model_copy(update=update) for condition in status.conditions)
+    return status.model_copy(update={**update, "conditions": refreshed})

@@ -1,0 +1,116 @@
+"""Finds the Kubernetes resource and namespace in the name of a key.
+
+A kube-apiserver stores an object at one of these keys. The namespace is missing for a cluster-scoped resource.
+
+- `PREFIX/PLURAL/NAMESPACE/NAME` for most built-in resources.
+- `PREFIX/GROUP/PLURAL/NAMESPACE/NAME` for custom resources. Their group always has a dot, and a plural never has one.
+"""
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+DEFAULT_KEY_PREFIX: Final = b"/registry/"
+#: Every kube-apiserver creates this key under its prefix.
+SYSTEM_NAMESPACE_KEY: Final = b"namespaces/kube-system"
+NAMESPACES: Final = "namespaces"
+SERVICES: Final = "services"
+CRDS: Final = "customresourcedefinitions.apiextensions.k8s.io"
+#: The keys of each of these resources start with the API server's prefix and this text.
+DIRECTORIES: Final = {
+    NAMESPACES: b"namespaces/",
+    SERVICES: b"services/specs/",
+    CRDS: b"apiextensions.k8s.io/customresourcedefinitions/",
+}
+#: The resources whose keys do not have their name (SpecialDefaultResourcePrefixes in k8s.io/kubernetes,
+#: pkg/kubeapiserver/default_storage_factory_builder.go).
+_RESOURCE_BY_PATH: Final = {
+    "controllers": "replicationcontrollers",
+    "ingress": "ingresses",
+    "minions": "nodes",
+    "services/endpoints": "endpoints",
+    "services/specs": SERVICES,
+}
+_MAX_PRINTED_CHARS: Final = 200
+
+
+class Location(NamedTuple):
+    """Where an object is stored.
+
+    Attributes:
+        prefix: That of the API server, with a final slash.
+        resource: The plural of a built-in resource, or PLURAL.GROUP.
+        namespace: "" for a cluster-scoped object.
+    """
+
+    prefix: bytes
+    resource: str
+    namespace: str
+
+
+class KeyLayout:
+    """The prefixes that API servers use in one etcd. Each ends with a slash.
+
+    Args:
+        keys: All keys. A prefix is recognized by its `SYSTEM_NAMESPACE_KEY`.
+        known_prefixes: Further prefixes. An etcd that stores only Events has no namespace.
+    """
+
+    def __init__(self, keys: Iterable[bytes], known_prefixes: Iterable[bytes] = ()) -> None:
+        found = (key.removesuffix(SYSTEM_NAMESPACE_KEY) for key in keys if key.endswith(b"/" + SYSTEM_NAMESPACE_KEY))
+        outermost: list[bytes] = []
+        # A ConfigMap kube-system in a namespace called "namespaces" must not count as another API server.
+        for prefix in sorted({*found, *known_prefixes}):
+            if not outermost or not prefix.startswith(outermost[-1]):
+                outermost.append(prefix)
+        self.prefixes = frozenset(outermost)
+        self._by_directory: dict[bytes, Location | None] = {}
+
+    def locate(self, key: bytes) -> Location | None:
+        """Return the location of the object in a key, or None if no API server uses that key."""
+        directory = directory_of(key)
+        if directory not in self._by_directory:
+            self._by_directory[directory] = self._parse(directory)
+        return self._by_directory[directory]
+
+    def _parse(self, directory: bytes) -> Location | None:
+        end = 0
+        while end := directory.find(b"/", end) + 1:
+            if directory[:end] in self.prefixes and end < len(directory):
+                return _parse_path(directory[:end], printable(directory[end:-1], limit=None).split("/"))
+        return None
+
+
+def _parse_path(prefix: bytes, segments: list[str]) -> Location:
+    first, *rest = segments
+    if rest and "." in first:
+        resource = f"{rest.pop(0)}.{first}"
+    elif rest and f"{first}/{rest[0]}" in _RESOURCE_BY_PATH:
+        resource = _RESOURCE_BY_PATH[f"{first}/{rest.pop(0)}"]
+    else:
+        resource = _RESOURCE_BY_PATH.get(first, first)
+    return Location(prefix, resource, rest[0] if rest else "")
+
+
+def is_resource(stored: str, requested: str) -> bool:
+    """Return whether a name such as `deployments.apps` stands for the `resource` of a `Location`."""
+    plural, _, group = requested.partition(".")
+    is_built_in = "." not in group or group.endswith(".k8s.io")
+    return stored == requested or (is_built_in and stored == plural)
+
+
+def directory_of(key: bytes) -> bytes:
+    """Return the key up to and including its last slash."""
+    return key[: key.rfind(b"/") + 1]
+
+
+def name_of(key: bytes) -> str:
+    """Return the name of the object in a key."""
+    return printable(key.rpartition(b"/")[2], limit=None)
+
+
+def printable(key: bytes, limit: int | None = _MAX_PRINTED_CHARS) -> str:
+    """Return a key as text of at most `limit` characters. Control characters are escaped, to protect terminals."""
+    text = key.decode(errors="backslashreplace")
+    if not text.isprintable():
+        text = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+    return text if limit is None or len(text) <= limit else f"{text[: limit - 3]}..."

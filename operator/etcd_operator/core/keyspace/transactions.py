@@ -1,0 +1,88 @@
+"""Divides the writes of a key restore into transactions, in an order that running controllers tolerate.
+
+If a dependent is written before its owner, the garbage collector deletes it. If it is written later, the owner's
+controller creates another one. An owner and all its dependents therefore share a transaction where etcd's limits allow
+that. Otherwise, owners come first.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
+
+from etcd_operator.core.keyspace.changes import Change
+from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, printable
+from etcd_operator.core.keyspace.selection import RefusedError
+
+#: A controller creates a ServiceAccount as soon as a Namespace exists.
+_FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts")
+#: The protobuf framing of one nested transaction, and of the request with its Raft header.
+_WRITE_OVERHEAD_BYTES, _REQUEST_OVERHEAD_BYTES = 48, 512
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TransactionLimits:
+    """etcd's settings `max-txn-ops` and `max-request-bytes`, with their defaults."""
+
+    max_operations: int = 128
+    max_request_bytes: int = 1536 * 1024
+
+    def allow(self, changes: Sequence[Change]) -> bool:
+        # The guard repeats the key.
+        size_bytes = sum(change.size_bytes + len(change.key) + _WRITE_OVERHEAD_BYTES for change in changes)
+        return len(changes) < self.max_operations and size_bytes + _REQUEST_OVERHEAD_BYTES <= self.max_request_bytes
+
+
+def build_transactions(
+    changes: Sequence[Change], resource_of: Callable[[bytes], str], limits: TransactionLimits
+) -> list[list[Change]]:
+    """Return the transactions in the order in which to send them. Raises `RefusedError` if a key fits into none."""
+
+    def rank(family: Sequence[Change]) -> tuple[int, int]:
+        resource = resource_of(family[0].key)
+        # Objects without dependents, such as Secrets, exist before the pods that need them.
+        return (
+            _FIRST_RESOURCES.index(resource) if resource in _FIRST_RESOURCES else len(_FIRST_RESOURCES),
+            len(family),
+        )
+
+    for change in changes:
+        if not limits.allow([change]):
+            raise RefusedError(f"The key {printable(change.key)} exceeds etcd's setting max-request-bytes. Raise it.")
+    transactions: list[list[Change]] = []
+    for family in sorted(_families(changes), key=rank):
+        for group in [family] if limits.allow(family) else ([change] for change in family):
+            if transactions and limits.allow([*transactions[-1], *group]):
+                transactions[-1] += group
+            else:
+                transactions.append(list(group))
+    return transactions
+
+
+def _families(changes: Sequence[Change]) -> Iterator[list[Change]]:
+    """Yield the groups of objects that owner references connect, each with its owners first."""
+    by_uid = {change.metadata.uid: change.key for change in changes if change.metadata}
+    by_key = {change.key: change for change in changes}
+    owners: dict[bytes, list[bytes]] = {}
+    relatives: defaultdict[bytes, list[bytes]] = defaultdict(list)
+    for change in changes:
+        owner_uids = change.metadata.owner_uids if change.metadata else ()
+        owners[change.key] = [by_uid[uid] for uid in owner_uids if uid in by_uid]
+        for owner in owners[change.key]:
+            relatives[owner].append(change.key)
+            relatives[change.key].append(owner)
+    seen: set[bytes] = set()
+    for change in changes:
+        if change.key in seen:
+            continue
+        seen.add(change.key)
+        members = [change.key]
+        for member in members:  # The list grows during the loop.
+            new = [key for key in dict.fromkeys(relatives.get(member, ())) if key not in seen]
+            seen.update(new)
+            members.extend(new)
+        try:
+            members = list(TopologicalSorter({key: owners[key] for key in members}).static_order())
+        except CycleError:
+            members.sort()
+        yield [by_key[key] for key in members]

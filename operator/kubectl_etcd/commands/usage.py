@@ -1,0 +1,116 @@
+"""`kubectl etcd usage`. It reads a snapshot, because range requests would burden an etcd that is already full."""
+
+import secrets
+import tempfile
+from dataclasses import asdict
+from pathlib import Path
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, measure_usage
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.snapshot.database import read_settings
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+from etcd_operator.core.snapshot.formats import SIGNATURE_BYTES, detect_format, unpack_database
+from kubectl_etcd import terminal
+from kubectl_etcd.cluster import objects
+from kubectl_etcd.cluster.agent import find_agent
+from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.commands import changes
+from kubectl_etcd.commands.backups import get_completed_backup
+from kubectl_etcd.commands.temporary import run_agent
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.arguments import Output
+from kubectl_etcd.model.backups import choose_decryption
+from kubectl_etcd.model.members import is_hibernated
+from kubectl_etcd.model.usage_advice import choose_remedies
+from kubectl_etcd.model.usage_pods import backup_pod, known_prefixes, member_pod
+from kubectl_etcd.model.usage_view import remedies_view, usage_view
+
+_POD_ADVICE = "To measure without a pod, save a file with kubectl etcd snapshot, and pass it with --from-file."
+
+
+def show_usage(
+    kubectl: Kubectl,
+    name: str | None,
+    *,
+    backup_name: str | None,
+    file: Path | None,
+    identity_secret: str | None,
+    output: Output | None,
+) -> None:
+    """Print the usage of a file, of a backup, or else of the cluster. The cluster provides the quota in each case."""
+    cluster = objects.get(kubectl, EtcdCluster, name) if name else None
+    if file:
+        title, usage = str(file), _measure_file(file, known_prefixes(cluster))
+    elif backup_name:
+        backup = get_completed_backup(kubectl, backup_name)
+        title, usage = f"EtcdBackup {backup_name}", _measure_backup(kubectl, backup, cluster, identity_secret)
+    else:
+        assert cluster is not None
+        title, usage = _measure_member(kubectl, cluster)
+    quota_bytes = cluster.spec.options.quota_backend_bytes.bytes if cluster else None
+    remedies = choose_remedies(usage, name or "NAME", quota_bytes)
+    if output:
+        context = {"source": title, "quotaBytes": quota_bytes, "remedies": list(map(asdict, remedies))}
+        print(terminal.serialize(context | usage.model_dump(by_alias=True, mode="json"), output))
+        return
+    scope = kubectl.scope(cluster.metadata.namespace) if cluster else ""
+    print(terminal.render(usage_view(title, usage, quota_bytes)))
+    print(f"\n{terminal.render(remedies_view(remedies, scope))}")
+
+
+def _measure_file(path: Path, prefixes: tuple[str, ...]) -> Usage:
+    if not path.is_file():
+        raise CommandError(f"{path} is not a file. Pass the file that etcdctl snapshot save wrote.")
+    try:
+        # The temporary file has no name, so the unpacked values cannot be left behind.
+        with path.open("rb") as file, tempfile.TemporaryFile() as unpacked, terminal.progress_bar() as update:
+            is_raw = detect_format(file.read(SIGNATURE_BYTES)) == "raw"
+            if not is_raw:
+                for chunk in unpack_database(file, allow_missing_checksum=True):
+                    unpacked.write(chunk)
+                    update(file.tell(), path.stat().st_size)
+            database = file if is_raw else unpacked
+            read_settings(database)  # This rejects the database of another program.
+            return measure_usage(database, prefixes, update)
+    except InvalidSnapshotError as error:
+        raise CommandError(f"Cannot read {path}. {error}") from None
+
+
+def _measure_member(kubectl: Kubectl, cluster: EtcdCluster) -> tuple[str, Usage]:
+    if is_hibernated(cluster):
+        changes.check_active(kubectl, cluster)
+    pod = member_pod(_pod_name(), cluster, cluster.status.agent or find_agent(kubectl))
+    result, usage = _run(kubectl, pod, None)
+    return f"Member {result['member']}", usage
+
+
+def _measure_backup(
+    kubectl: Kubectl, backup: EtcdBackup, cluster: EtcdCluster | None, identity_secret: str | None
+) -> Usage:
+    decryption = choose_decryption(backup, identity_secret)
+    identity = decryption["identityRef"]["name"] if decryption else None
+    agent = (cluster.status.agent if cluster else None) or find_agent(kubectl)
+    _, usage = _run(kubectl, *backup_pod(_pod_name(), backup, cluster, agent, identity))
+    return usage
+
+
+def _pod_name() -> str:
+    return f"etcd-usage-{secrets.token_hex(3)}"
+
+
+def _run(kubectl: Kubectl, pod: Manifest, policy: Manifest | None) -> tuple[Manifest, Usage]:
+    terminal.note(f"Reading a snapshot in the temporary Pod {pod['metadata']['name']}.")
+    with terminal.progress_bar() as update:
+
+        def show_progress(line: str) -> None:
+            match line.split():
+                case [_, done, total] if done.isdecimal() and total.isdecimal() and int(total):
+                    update(int(done), int(total))
+
+        result, log = run_agent(kubectl, pod, policy, show_progress, outcome="Nothing was measured", advice=_POD_ADVICE)
+    for line in log.split("\n"):
+        if line.startswith(USAGE_LINE_PREFIX):
+            return result, Usage.model_validate_json(line.removeprefix(USAGE_LINE_PREFIX))
+    raise CommandError("The pod's log has no report. The kubelet may have rotated it. Run the command again.")

@@ -1,0 +1,67 @@
+"""Chooses the remedies that fit the usage of a database."""
+
+import shlex
+from dataclasses import dataclass
+
+from etcd_operator.api.units import Quantity
+from etcd_operator.core.keyspace.usage import Group, Usage
+
+#: Below this fraction of the quota, the database needs no remedy.
+_COMFORTABLE_FRACTION = 0.5
+#: A part counts as a cause if it takes this fraction of the database, and a group if it takes that of its part.
+_CAUSE_FRACTION = 0.3
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """An action, and the kubectl arguments for the Kubernetes cluster of the operator, if any."""
+
+    text: str
+    command: str = ""
+
+
+def choose_remedies(usage: Usage, cluster: str, quota_bytes: int | None) -> list[Remedy]:
+    """Return the remedies in the order in which to apply them. `quota_bytes` is None if it is unknown."""
+    if quota_bytes and usage.size_bytes < _COMFORTABLE_FRACTION * quota_bytes:
+        return []
+    stored_bytes = max(usage.current_bytes + usage.history_bytes, 1)
+    # The overhead grows with the entries, so it is divided between them.
+    scale = (usage.size_bytes - usage.free_bytes) / stored_bytes
+    threshold_bytes = _CAUSE_FRACTION * usage.size_bytes
+    has_many_keys = scale * usage.current_bytes >= threshold_bytes
+    has_long_history = scale * usage.history_bytes >= threshold_bytes
+    writer = max(usage.groups, key=lambda group: group.history_bytes, default=None)
+    largest = max(usage.groups, key=lambda group: group.current_bytes, default=None)
+    remedies = []
+    if has_long_history and writer and writer.history_bytes >= _CAUSE_FRACTION * usage.history_bytes:
+        history = Quantity.from_bytes(writer.history_bytes)
+        remedies.append(
+            Remedy(f"Stop or slow down the writer of {describe_group(writer)}. Its history takes {history}.")
+        )
+    if has_many_keys and largest and largest.current_bytes >= _CAUSE_FRACTION * usage.current_bytes:
+        remedies.append(_deletion(largest, cluster))
+    if has_long_history or remedies:
+        text = "Compact the history. To keep less of it, lower spec.options.autoCompaction.retention."
+        remedies.append(Remedy(text, f"etcd ctl {cluster} -- compaction {usage.revision}" if has_long_history else ""))
+    if remedies or usage.free_bytes >= threshold_bytes:
+        remedies.append(Remedy("Defragment the members, which releases the free pages.", f"etcd defrag {cluster}"))
+    if has_many_keys and quota_bytes and scale * usage.current_bytes >= _COMFORTABLE_FRACTION * quota_bytes:
+        remedies.append(Remedy("If you need the keys, raise spec.options.quotaBackendBytes.", f"edit etcd {cluster}"))
+    return remedies
+
+
+def _deletion(group: Group, cluster: str) -> Remedy:
+    """Only the user knows which keys are unneeded, so no remedy has a command that deletes."""
+    size = Quantity.from_bytes(group.current_bytes)
+    text = f"Delete the {describe_group(group)} that you do not need. They take {size}."
+    if group.resource:
+        return Remedy(f"{text} Delete them through their API server, and stop whatever creates them.")
+    return Remedy(text, f"etcd ctl {cluster} -- get --prefix --keys-only --limit=100 {shlex.quote(group.path)}")
+
+
+def describe_group(group: Group) -> str:
+    """Name a group as a plural noun, such as "pods in namespace shop (prefix /registry/)"."""
+    if not group.resource:
+        return f"keys under {group.path}" if group.path else "keys without a path"
+    scope = f" in namespace {group.namespace}" if group.namespace else ""
+    return f"{group.resource}{scope} (prefix {group.prefix})"

@@ -1,0 +1,93 @@
+"""Builds the temporary pods of `kubectl etcd usage`. The values of the keys never leave them."""
+
+from dataclasses import dataclass
+
+from pydantic import TypeAdapter
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
+from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.core.backup.store_access import (
+    AGENT_USER,
+    ETCD_CLIENT_PATH,
+    StoreAccess,
+    with_etcd_client,
+    with_identity,
+)
+from etcd_operator.core.backup.store_pod import StoreTask
+from etcd_operator.core.helper.pod import Purpose, helper_pod, with_pull_secrets
+from etcd_operator.core.helper.settings import apply_settings, helper_settings
+from etcd_operator.core.keyspace.container import keyspace_container
+from etcd_operator.core.keyspace.usage import UsageTask
+from etcd_operator.core.kube.names import Manifest, etcdctl_labels
+from etcd_operator.core.kube.pod_security import restricted_pod
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.members import has_client_tls
+
+#: Ends a pod that hangs, or whose plugin was killed.
+_DEADLINE_SECONDS = 3600
+
+
+def known_prefixes(cluster: EtcdCluster | None) -> tuple[str, ...]:
+    """Return the key prefixes that the cluster has recorded for API servers."""
+    return tuple(owner.prefix for owner in (cluster.status.key_prefixes if cluster else None) or ())
+
+
+def member_pod(name: str, cluster: EtcdCluster, agent: AgentStatus) -> Manifest:
+    """Build the pod that measures a member's database. Raises `CommandError` if the cluster has no member yet."""
+    status, has_tls = cluster.status, has_client_tls(cluster)
+    if not (status.bootstrap and status.endpoints and status.endpoints.members):
+        raise CommandError(f"EtcdCluster {cluster.metadata.name} has no running member. Pass --from or --from-file.")
+    addresses = (url.partition("://")[2] for url in status.endpoints.members)
+    task = UsageTask(
+        endpoints={address.partition(".")[0]: address for address in addresses},
+        cluster_id=status.bootstrap.cluster_id,
+        certificate=ETCD_CLIENT_PATH if has_tls else "",
+        prefixes=known_prefixes(cluster),
+    )
+    access = with_etcd_client(StoreAccess(env=()), cluster.metadata.name, has_tls=has_tls)
+    access, container = keyspace_container(access, agent.image, "usage", _encode(task))
+    spec = {
+        "activeDeadlineSeconds": _DEADLINE_SECONDS,
+        "terminationGracePeriodSeconds": 1,
+        "securityContext": restricted_pod(AGENT_USER),
+        "volumes": list(access.volumes),
+    }
+    pod = helper_pod(Purpose.USAGE, task.cluster_id, metadata={"name": name}, spec=spec, containers=[container])
+    # With these labels, the cluster's own NetworkPolicies let the pod reach the members.
+    pod["metadata"]["labels"] |= etcdctl_labels(cluster.metadata.name)
+    return with_pull_secrets(apply_settings(pod, helper_settings(cluster.spec)), agent.pull_secrets)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _BackupUsagePod(StoreTask):
+    task: UsageTask
+    identity: str | None
+
+    def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
+        access = with_identity(access, self.identity) if self.identity else access
+        access, container = keyspace_container(access, image, "usage", _encode(self.task))
+        return access, [container]
+
+
+def backup_pod(
+    name: str, backup: EtcdBackup, cluster: EtcdCluster | None, agent: AgentStatus, identity_secret: str | None
+) -> tuple[Manifest, Manifest | None]:
+    """Build the pod that measures a backup, and its NetworkPolicy."""
+    spec = cluster.spec if cluster else EtcdClusterSpec()
+    task = _BackupUsagePod(
+        name=name,
+        store=backup.location.store,
+        backup=backup.location.stored_name,
+        arguments=("usage",),
+        settings=helper_settings(spec),
+        access=spec.access,
+        task=UsageTask(prefixes=known_prefixes(cluster)),
+        identity=identity_secret,
+    )
+    pod = task.build_pod(agent.image, {}, activeDeadlineSeconds=_DEADLINE_SECONDS)
+    return with_pull_secrets(pod, agent.pull_secrets), task.build_policy({})
+
+
+def _encode(task: UsageTask) -> str:
+    return TypeAdapter(UsageTask).dump_json(task).decode()

@@ -1,0 +1,95 @@
+"""Runs the agent's real program for an EtcdKeyRestore against a simulated etcd. Simulated keys have no values."""
+
+from collections.abc import Callable, Mapping, Sequence
+from types import SimpleNamespace
+from typing import Any, cast
+from unittest.mock import patch
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.keyspace import restore
+from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.model import Endpoint, GuardedWrite, KeyValue, Page
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE
+from etcd_operator.core.keyspace.protocol import KeyRestoreTask
+from model.simulator.etcd import Data, Process
+from model.simulator.kubernetes import Controllers
+from model.simulator.product.backup_store import ObjectStore
+
+
+class KeyRestores:
+    """The pods of all EtcdKeyRestores."""
+
+    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
+        self.kubernetes = kubernetes
+        self._bucket = bucket
+        #: How many more transactions succeed before one fails after it was applied. None for no such fault.
+        self.transactions_until_failure: int | None = None
+        #: Called with the task and the member just before a key changes.
+        self.on_write: Callable[[KeyRestoreTask, Process, GuardedWrite], None] = lambda task, process, write: None
+
+    async def run(self, environment: Mapping[str, str]) -> dict[str, Any]:
+        task = TypeAdapter(KeyRestoreTask).validate_json(environment[TASK_VARIABLE])
+        manifest = await restorable_manifest(self._bucket, environment[NAME_VARIABLE])
+        if refusal := restore.describe_unusable_backup(task, manifest):
+            return {"refusal": refusal}
+        backup = {key.encode(): _pair(key, 1) for key in self._bucket.backups[manifest.name].keys}
+        client = cast(EtcdClient, _Client(self, task))
+        clock = SimpleNamespace(now=lambda zone: self.kubernetes.store.now)
+        with patch.multiple(restore, datetime=clock, QUIET_SECONDS=0):
+            endpoint = Endpoint(address=task.address)
+            return await restore.KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint).run()
+
+
+class _Client:
+    """Sends each request to a member that the cluster's Service leads to."""
+
+    def __init__(self, pods: KeyRestores, task: KeyRestoreTask) -> None:
+        self._pods = pods
+        self._task = task
+        self._etcd = pods.kubernetes.etcd
+
+    def _leader(self) -> Process:
+        for process in self._pods.kubernetes.service_backends(self._task.address.partition(".")[0]):
+            if (leader := self._etcd.leader_of(process)) and not process.stalled:
+                return leader
+        raise EtcdError(ErrorKind.NO_LEADER, "no leader")
+
+    async def status(self, endpoint: Endpoint, **_: Any) -> Any:
+        data = self._leader().data
+        alarms = tuple(data.applied.alarms)
+        return SimpleNamespace(cluster_id=data.cluster_id, alarms=alarms, db_size_in_use=data.applied.in_use)
+
+    async def range(self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, **_: Any) -> Page:
+        data = self._leader().data
+        pairs = [
+            _pair(key, revision) for key, revision in sorted(_revisions(data).items()) if start <= key.encode() < end
+        ]
+        return Page(pairs=tuple(pairs[:limit]), more=len(pairs) > limit, revision=data.revision)
+
+    async def write_guarded(self, endpoint: Endpoint, writes: Sequence[GuardedWrite]) -> list[bool]:
+        leader = self._leader()
+        revisions = _revisions(leader.data)
+        applied = [revisions.get(write.key.decode(), 0) == write.mod_revision for write in writes]
+        for write in (write for write, is_applied in zip(writes, applied, strict=True) if is_applied):
+            self._pods.on_write(self._task, leader, write)
+            if not self._etcd.append(leader, f"{'delete' if write.value is None else 'put'} {write.key.decode()}"):
+                raise EtcdError(ErrorKind.NO_LEADER, "no leader")
+        self._etcd.replicate(leader)
+        if (remaining := self._pods.transactions_until_failure) is not None:
+            self._pods.transactions_until_failure = remaining - 1 if remaining else None
+            if not remaining:
+                raise EtcdError(ErrorKind.TIMEOUT, "the request timed out")
+        return applied
+
+
+def _revisions(data: Data) -> dict[str, int]:
+    """Return the revision that created each key. No simulated client overwrites one."""
+    keys, entries = data.keys, enumerate(data.log[: data.commit], data.revision_offset + 1)
+    return {key: revision for revision, (_, entry) in entries if (key := entry.removeprefix("put ")) in keys}
+
+
+def _pair(key: str, revision: int) -> KeyValue:
+    return KeyValue(key=key.encode(), value=b"", lease=0, create_revision=revision, mod_revision=revision, version=1)

@@ -1,0 +1,142 @@
+"""Which keys a key restore selects, creates, skips or refuses, and in which order it writes them."""
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from etcd_operator.core.etcd.model import KeyValue
+from etcd_operator.core.keyspace.changes import Changes, Comparison, KeyFacts, plan_missing
+from etcd_operator.core.keyspace.selection import RefusedError, Selection, select_keys
+from etcd_operator.core.keyspace.transactions import TransactionLimits, build_transactions
+
+CRD = "apiextensions.k8s.io/customresourcedefinitions/widgets.example.com"
+SHOP = Selection(namespaces=("shop",))
+
+
+def stored(uid: str, owner: str = "", address: str = "", **metadata: Any) -> bytes:
+    owners = [{"uid": owner}] if owner else []
+    return json.dumps(
+        {"metadata": {"uid": uid, "ownerReferences": owners, **metadata}, "spec": {"clusterIP": address}}
+    ).encode()
+
+
+SYSTEM = {"namespaces/kube-system": stored("system")}
+BACKUP = {
+    **SYSTEM,
+    "namespaces/shop": stored("shop"),
+    "namespaces/shopping": stored("shopping"),
+    "pods/shopping/shop": stored("other"),
+    "pods/shop/web": stored("pod", owner="set"),
+    "replicasets/shop/web": stored("set", owner="deployment"),
+    "deployments/shop/web": stored("deployment"),
+    "secrets/shop/token": b"k8s:enc:aescbc:v1:key:\xff",
+    "services/specs/shop/web": stored("service", address="10.0.0.5"),
+    CRD: stored("crd"),
+    "example.com/widgets/shop/a": stored("a"),
+    "example.com/widgets/shopping/b": stored("b"),
+}
+
+
+def pairs(values: Mapping[str, bytes]) -> dict[bytes, KeyValue]:
+    items = ((f"/registry/{path}".encode(), value) for path, value in values.items())
+    return {
+        key: KeyValue(key=key, value=value, lease=0, create_revision=1, mod_revision=1, version=1)
+        for key, value in items
+    }
+
+
+def compare(selection: Selection, live: Mapping[str, bytes], backup: Mapping[str, bytes] = BACKUP) -> Comparison:
+    source = pairs(backup)
+    layout = selection.layout_of(source)
+    return Comparison(
+        layout=layout,
+        backup=source,
+        selected={key: KeyFacts.of(source[key], layout) for key in select_keys(source, selection, layout)},
+        live={key: KeyFacts.of(pair, layout) for key, pair in pairs({**SYSTEM, **live}).items()},
+        preview_revision=1,
+    )
+
+
+def created(changes: Changes) -> set[str]:
+    return {change.key.decode().removeprefix("/registry/") for change in changes.writes}
+
+
+def test_namespace_and_resource_select_their_union() -> None:
+    live = {"namespaces/shopping": BACKUP["namespaces/shopping"]}
+    changes = plan_missing(compare(Selection(namespaces=("shop",), resources=("widgets.example.com",)), live))
+    assert created(changes) == BACKUP.keys() - {*SYSTEM, *live, "pods/shopping/shop"}
+
+
+@pytest.mark.parametrize(
+    "selection",
+    [
+        Selection(namespaces=("shop", "sho")),
+        Selection(resources=("widgets",)),
+        Selection(resources=("services.serving.example.com",)),
+        Selection(prefix="/registry/pods/sho"),
+    ],
+)
+def test_part_of_a_selection_that_matches_nothing_is_refused(selection: Selection) -> None:
+    with pytest.raises(RefusedError, match="has no keys for"):
+        compare(selection, {})
+
+
+def test_shared_etcd_needs_the_prefix() -> None:
+    keys = [b"/red/namespaces/kube-system", b"/blue/namespaces/kube-system", b"/red/pods/shop/a", b"/blue/pods/shop/a"]
+    with pytest.raises(RefusedError, match="/blue/, /red/"):
+        select_keys(keys, SHOP, SHOP.layout_of(keys))
+    red = Selection(prefix="/red", namespaces=("shop",))
+    assert select_keys(keys, red, red.layout_of(keys)) == [b"/red/pods/shop/a"]
+
+
+@pytest.mark.parametrize(
+    ("live", "skipped", "text"),
+    [
+        ({}, "example.com/widgets/shop/a", "widgets.example.com does not exist"),
+        ({"services/specs/web/new": stored("new", address="10.0.0.5")}, "services/specs/shop/web", "address 10.0.0.5"),
+        ({"deployments/shop/web": stored("new")}, "deployments/shop/web", "another UID"),
+    ],
+)
+def test_conflicting_object_is_skipped(live: dict[str, bytes], skipped: str, text: str) -> None:
+    changes = plan_missing(compare(SHOP, live))
+    assert skipped not in created(changes)
+    assert text in " ".join(changes.conflicts)
+
+
+@pytest.mark.parametrize(
+    ("live", "text"),
+    [
+        ({"namespaces/shop": stored("shop", deletionTimestamp="2026-01-01T00:00:00Z")}, "shop is still being deleted"),
+        ({CRD: stored("crd", deletionTimestamp="2026-01-01T00:00:00Z")}, "example.com is still being deleted"),
+        ({"namespaces/kube-system": stored("other")}, "another Kubernetes cluster"),
+    ],
+)
+def test_unsuitable_cluster_is_refused(live: dict[str, bytes], text: str) -> None:
+    with pytest.raises(RefusedError, match=text):
+        plan_missing(compare(SHOP, live))
+
+
+def test_backup_from_during_the_deletion_names_its_start() -> None:
+    backup = BACKUP | {
+        "namespaces/shop": stored("shop", deletionTimestamp="2026-01-01T00:00:10Z"),
+        "pods/shop/web": stored("pod", deletionTimestamp="2026-01-01T00:00:35Z", deletionGracePeriodSeconds=30),
+    }
+    with pytest.raises(RefusedError, match="pods shop/web at 2026-01-01T00:00:05Z"):
+        plan_missing(compare(SHOP, {}, backup))
+
+
+def transactions(max_operations: int) -> list[list[str]]:
+    comparison = compare(SHOP, {})
+    limits = TransactionLimits(max_operations=max_operations)
+    result = build_transactions(plan_missing(comparison).writes, comparison.resource_of, limits)
+    return [[comparison.resource_of(change.key) for change in transaction] for transaction in result]
+
+
+def test_owner_shares_a_transaction_with_its_dependents() -> None:
+    assert transactions(5) == [["namespaces", "secrets", "services"], ["deployments", "replicasets", "pods"]]
+
+
+def test_owner_precedes_dependents_that_do_not_fit() -> None:
+    assert transactions(3) == [["namespaces", "secrets"], ["services", "deployments"], ["replicasets", "pods"]]
