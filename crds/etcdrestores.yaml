@@ -74,7 +74,7 @@ spec:
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: has(self.clusterRef) == has(oldSelf.clusterRef)
                 - fieldPath: .recoveryTarget
-                  message: 'is immutable: delete this EtcdRestore and create another'
+                  message: 'is immutable: delete this object and create another'
                   rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
                 - fieldPath: .from.location
                   message: must specify exactly one of name, snapshot or latest
@@ -143,7 +143,7 @@ spec:
                     - message: must specify exactly one of backupRef, scheduleRef or location
                       rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet,
                         isSet)'
-                    - message: 'is immutable: delete this EtcdRestore and create another'
+                    - message: 'is immutable: delete this object and create another'
                       rule: self == oldSelf
                   properties:
                     backupRef:

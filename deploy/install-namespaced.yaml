@@ -139,6 +139,7 @@ rules:
   - externaletcd.io
   resources:
   - etcdbackupschedules
+  - etcdkeyrestores
   verbs:
   - get
   - list
@@ -213,6 +214,7 @@ rules:
   - etcdclusters/status
   - etcdbackupschedules/status
   - etcdrestores/status
+  - etcdkeyrestores/status
   - apiserverbindings/status
   - etcdmigrations/status
   verbs:

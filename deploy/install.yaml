@@ -6273,6 +6273,1232 @@ metadata:
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+  name: etcdkeyrestores.externaletcd.io
+spec:
+  group: externaletcd.io
+  names:
+    categories:
+    - externaletcd
+    kind: EtcdKeyRestore
+    listKind: EtcdKeyRestoreList
+    plural: etcdkeyrestores
+    shortNames:
+    - etcdkeys
+    singular: etcdkeyrestore
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Target EtcdCluster
+      jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - description: Selected backup
+      jsonPath: .status.source.location.name
+      name: Backup
+      type: string
+    - description: Missing or Replace
+      jsonPath: .spec.mode
+      name: Mode
+      type: string
+    - description: Current phase
+      jsonPath: .status.phase
+      name: Status
+      type: string
+    - description: Time since creation
+      jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Details of the phase
+      jsonPath: .status.message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: 'EtcdKeyRestore writes some keys of a backup to a running EtcdCluster, after a preview and
+          a confirmation.
+
+
+          Deleting it stops the restore. Keys that were already written remain.'
+        properties:
+          apiVersion:
+            description: externaletcd.io/v1alpha1.
+            type: string
+          kind:
+            description: EtcdKeyRestore.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: Desired state of the key restore.
+            properties:
+              clusterRef:
+                description: EtcdCluster to write to. It keeps running. Immutable.
+                properties:
+                  name:
+                    description: Name of the object.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: self == oldSelf
+              confirm:
+                description: Set to status.preview.id to write the keys. The ID belongs to this object, so a recreated
+                  one does not run.
+                maxLength: 64
+                type: string
+              decryption:
+                description: Private keys, which an encrypted backup requires.
+                properties:
+                  identityRef:
+                    description: 'Secret with the private key of one of the backup''s recipients.
+
+
+                      Each value in the Secret can be a file from age-keygen. The Secret can have up to 32 private
+                      keys.'
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                    x-kubernetes-validations:
+                    - message: name must be the name of a Secret, but is a private key. Store the key in a Secret
+                      rule: '!self.name.matches(''(?i)AGE-SECRET-KEY-|PRIVATE KEY'')'
+                required:
+                - identityRef
+                type: object
+              from:
+                description: Backup to read. It must have data of this cluster, or of one that the cluster was restored
+                  from. Immutable.
+                properties:
+                  backupRef:
+                    description: An EtcdBackup in the same namespace.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  location:
+                    description: Location of a stored backup, for example from another Kubernetes cluster, or of
+                      a snapshot file to import.
+                    properties:
+                      latest:
+                        description: 'Set to true, instead of name, to select the latest backup in the store when
+                          the restore starts.
+
+
+                          The restore fails if the store has backups of several clusters, or if the latest one may
+                          lack the data of earlier ones. Safety snapshots are not selected.'
+                        type: boolean
+                      name:
+                        description: 'Name of the EtcdBackup that created the backup.
+
+
+                          The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
+                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                        type: string
+                      snapshot:
+                        description: A snapshot file to import, instead of a backup that this operator created.
+                        properties:
+                          allowMissingChecksum:
+                            default: false
+                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
+                              the checksum that ends a snapshot.
+
+
+                              Such a copy can lack the member''s latest writes, and damage to its keys and values
+                              cannot be detected.'
+                            type: boolean
+                          path:
+                            description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
+                              content determines the format.'
+                            maxLength: 253
+                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            type: string
+                          sha256:
+                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                              Any other file is rejected.
+                            maxLength: 64
+                            pattern: ^[0-9A-Fa-f]{64}$
+                            type: string
+                        required:
+                        - path
+                        type: object
+                      store:
+                        description: Storage that contains the backup.
+                        properties:
+                          azure:
+                            description: Azure Blob Storage.
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 24
+                                minLength: 3
+                                pattern: ^[a-z0-9]+$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              container:
+                                description: Name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 3
+                                pattern: ^[a-z0-9][a-z0-9-]*$
+                                type: string
+                              credentialsRef:
+                                description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
+                                  and AZURE_TENANT_ID.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                type: string
+                              prefix:
+                                default: ''
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                          gcs:
+                            description: Google Cloud Storage.
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              credentialsRef:
+                                description: 'Secret with a Google service account key in credentials.json.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              prefix:
+                                default: ''
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          s3:
+                            description: Amazon S3 or an S3-compatible service.
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              checksum:
+                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                                  services reject it.
+
+
+                                  If omitted, an upload has the header, and is repeated without it if the store
+                                  rejects the request.'
+                                enum:
+                                - SHA256
+                                - None
+                                type: string
+                              credentialsRef:
+                                description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
+                                  for temporary credentials, AWS_SESSION_TOKEN.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                                  for Amazon S3.
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                type: string
+                              kmsKeyID:
+                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                  the store chooses the key.
+                                maxLength: 512
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9:/_.-]+$
+                                type: string
+                              pathStyle:
+                                default: true
+                                description: Whether to put the bucket name in the request path, which all servers
+                                  support, instead of the host name.
+                                type: boolean
+                              prefix:
+                                default: ''
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              region:
+                                default: us-east-1
+                                description: The bucket's region.
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9-]+$
+                                type: string
+                              serverSideEncryption:
+                                description: Encryption that uploads request from the store. If omitted, the default
+                                  of the bucket applies.
+                                enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .pathStyle
+                              message: must be true if endpoint is an IP address
+                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
+                          volume:
+                            description: A PersistentVolumeClaim in the same namespace.
+                            properties:
+                              claimName:
+                                description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                  a restore mounts it in only one pod.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              path:
+                                default: ''
+                                description: Directory on the volume. It is created if it does not exist.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: must specify exactly one of s3, gcs, azure or volume
+                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                            isSet)'
+                    required:
+                    - store
+                    type: object
+                    x-kubernetes-validations:
+                    - message: must specify exactly one of name, snapshot or latest
+                      rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
+                        <= 1'
+                    - fieldPath: .latest
+                      message: must be true or omitted
+                      rule: '!has(self.latest) || self.latest'
+                  scheduleRef:
+                    description: 'An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
+                      when the restore starts.
+
+
+                      The restore fails if that backup may lack the data of earlier ones, which the schedule lists
+                      in status.heldBackups.'
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: must specify exactly one of backupRef, scheduleRef or location
+                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet, isSet)'
+                - message: 'is immutable: delete this object and create another'
+                  rule: self == oldSelf
+              keys:
+                description: The keys to restore. Keys with a lease, such as Events, are never restored. Immutable.
+                properties:
+                  namespaces:
+                    description: Namespaces of the API server that uses the etcd. Each selects the Namespace object
+                      and all objects in it.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 32
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                  prefix:
+                    description: 'Without the other fields, selects this key and all keys below it. Only whole path
+                      segments match, so /app does not select /apple.
+
+
+                      With the other fields, the prefix of the API server. It is then required only if several API
+                      servers share the etcd.'
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  resources:
+                    description: Plural names, such as secrets or widgets.example.com. Each selects its objects
+                      in all namespaces, and its CRD.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      type: string
+                    maxItems: 32
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
+                x-kubernetes-validations:
+                - message: must specify prefix, namespaces or resources
+                  rule: has(self.prefix) || has(self.namespaces) || has(self.resources)
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: self == oldSelf
+              mode:
+                default: Missing
+                description: 'Missing creates the keys that do not exist, and never overwrites or deletes. Immutable.
+
+
+                  Replace makes keys.prefix equal to the backup, which discards later writes. It takes a safety
+                  snapshot first. All clients of the prefix must be stopped from before the preview until the restore
+                  has completed.'
+                enum:
+                - Missing
+                - Replace
+                type: string
+                x-kubernetes-validations:
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: self == oldSelf
+              recoveryTarget:
+                description: Point in time to read, as in an EtcdRestore. Immutable.
+                properties:
+                  latest:
+                    description: Set to true to recover all writes that were recorded.
+                    type: boolean
+                  revision:
+                    description: Recover all writes up to and including this etcd revision.
+                    maximum: 9007199254740992
+                    minimum: 1
+                    type: integer
+                  time:
+                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: must specify exactly one of time, revision or latest
+                  rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
+                - fieldPath: .latest
+                  message: must be true or omitted
+                  rule: '!has(self.latest) || self.latest'
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: self == oldSelf
+              timeout:
+                default: 30m
+                description: Time from the creation of this object within which the writing must start. Immutable.
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration between 1m and 24h, such as 1h
+                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m') && duration(self)
+                    <= duration('24h')
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: self == oldSelf
+            required:
+            - clusterRef
+            - from
+            - keys
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .recoveryTarget
+              message: 'is immutable: delete this object and create another'
+              rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
+            - fieldPath: .from.location
+              message: must specify exactly one of name, snapshot or latest
+              rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) || has(self.from.location.snapshot)
+                || has(self.from.location.latest)
+            - fieldPath: .recoveryTarget
+              message: cannot be combined with from.location.snapshot or from.location.latest
+              rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
+                && !has(self.from.location.latest)'
+            - fieldPath: .from.location.snapshot
+              message: 'is not supported: a snapshot file does not show which cluster it is from'
+              rule: '!has(self.from.location) || !has(self.from.location.snapshot)'
+            - fieldPath: .keys
+              message: may have only a prefix if mode is Replace
+              rule: self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)
+          status:
+            description: Observed state of the key restore.
+            properties:
+              clusterID:
+                description: etcd cluster ID that the EtcdCluster had when the restore was requested. No other data
+                  is written to.
+                maxLength: 512
+                type: string
+              conditions:
+                description: 'Conditions of the restore. Ready: the keys were written. Degraded: a problem needs
+                  attention.'
+                items:
+                  description: One aspect of the current state of the object.
+                  properties:
+                    lastTransitionTime:
+                      description: Time when the status of the condition last changed.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    message:
+                      description: Human-readable description of the current state and of any action to take.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The metadata.generation that this condition is based on.
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status, in CamelCase.
+                      maxLength: 512
+                      type: string
+                    status:
+                      description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, such as Available.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - type
+                  - status
+                  - reason
+                  - message
+                  - lastTransitionTime
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              message:
+                description: Human-readable details of the phase, including any action to take.
+                maxLength: 4096
+                type: string
+              observedGeneration:
+                description: The metadata.generation that this status is based on.
+                type: integer
+              phase:
+                description: 'Phase of the restore. Keys are written only in the phase Restoring.
+
+
+                  Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation:
+                  see spec.confirm. Snapshotting: the current data is being backed up. Completed, Failed: the restore
+                  has ended.'
+                enum:
+                - Pending
+                - Previewing
+                - AwaitingConfirmation
+                - Snapshotting
+                - Restoring
+                - Completed
+                - Failed
+                type: string
+              preview:
+                description: What a confirmation allows. The restore fails if the keys to write no longer match
+                  it.
+                properties:
+                  conflicts:
+                    description: Objects that do not return as they were in the backup, each with the reason.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  id:
+                    description: Value for spec.confirm.
+                    maxLength: 512
+                    type: string
+                  resources:
+                    description: The changes by resource.
+                    items:
+                      description: The planned changes to the keys of one resource.
+                      properties:
+                        create:
+                          description: Number of keys to create.
+                          type: integer
+                        delete:
+                          description: Number of keys to delete.
+                          type: integer
+                        name:
+                          description: Name of the Kubernetes resource. Keys that no API server uses count as "(other)".
+                          maxLength: 512
+                          type: string
+                        overwrite:
+                          description: Number of keys to overwrite.
+                          type: integer
+                        skip:
+                          description: Number of selected keys that exist, have a lease, or conflict with the current
+                            data.
+                          type: integer
+                      required:
+                      - name
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  revision:
+                    description: Revision of the cluster with which the backup was compared.
+                    type: integer
+                required:
+                - id
+                - revision
+                type: object
+              result:
+                description: What was written. Present in the phase Completed.
+                properties:
+                  keys:
+                    description: Number of keys that were created, overwritten or deleted.
+                    type: integer
+                  recreated:
+                    description: Objects that a controller or a user created after the preview. They were not changed,
+                      and have another UID.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - keys
+                type: object
+              safetySnapshot:
+                description: Name of the EtcdBackup of the data from before a Replace. It is retained until you
+                  delete it.
+                maxLength: 512
+                type: string
+              shard:
+                description: The operator shard that manages this object. Omitted for the default shard.
+                properties:
+                  name:
+                    description: Name of the shard.
+                    maxLength: 20
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  state:
+                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
+                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
+                      another shard is about to take over.'
+                    enum:
+                    - Active
+                    - Released
+                    - Revoked
+                    type: string
+                required:
+                - name
+                - state
+                type: object
+              source:
+                description: The selected backup. Newer backups do not change the selection.
+                properties:
+                  etcdVersion:
+                    description: etcd version that produced the snapshot, if known.
+                    maxLength: 512
+                    type: string
+                  keys:
+                    description: Number of keys in the backup, if known.
+                    type: integer
+                  location:
+                    description: Location of the backup.
+                    properties:
+                      name:
+                        description: 'Name of the EtcdBackup that created the backup.
+
+
+                          The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
+                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                        type: string
+                      snapshot:
+                        description: A snapshot file to import, instead of a backup that this operator created.
+                        properties:
+                          allowMissingChecksum:
+                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
+                              the checksum that ends a snapshot.
+
+
+                              Such a copy can lack the member''s latest writes, and damage to its keys and values
+                              cannot be detected.'
+                            type: boolean
+                          path:
+                            description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
+                              content determines the format.'
+                            maxLength: 253
+                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            type: string
+                          sha256:
+                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                              Any other file is rejected.
+                            maxLength: 64
+                            pattern: ^[0-9A-Fa-f]{64}$
+                            type: string
+                        required:
+                        - path
+                        type: object
+                      store:
+                        description: Storage that contains the backup.
+                        properties:
+                          azure:
+                            description: Azure Blob Storage.
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 24
+                                minLength: 3
+                                pattern: ^[a-z0-9]+$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              container:
+                                description: Name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 3
+                                pattern: ^[a-z0-9][a-z0-9-]*$
+                                type: string
+                              credentialsRef:
+                                description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
+                                  and AZURE_TENANT_ID.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                type: string
+                              prefix:
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                          gcs:
+                            description: Google Cloud Storage.
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              credentialsRef:
+                                description: 'Secret with a Google service account key in credentials.json.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              prefix:
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          s3:
+                            description: Amazon S3 or an S3-compatible service.
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              checksum:
+                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                                  services reject it.
+
+
+                                  If omitted, an upload has the header, and is repeated without it if the store
+                                  rejects the request.'
+                                enum:
+                                - SHA256
+                                - None
+                                type: string
+                              credentialsRef:
+                                description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
+                                  for temporary credentials, AWS_SESSION_TOKEN.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                                  for Amazon S3.
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                type: string
+                              kmsKeyID:
+                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                  the store chooses the key.
+                                maxLength: 512
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9:/_.-]+$
+                                type: string
+                              pathStyle:
+                                description: Whether to put the bucket name in the request path, which all servers
+                                  support, instead of the host name.
+                                type: boolean
+                              prefix:
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              region:
+                                description: The bucket's region.
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9-]+$
+                                type: string
+                              serverSideEncryption:
+                                description: Encryption that uploads request from the store. If omitted, the default
+                                  of the bucket applies.
+                                enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .pathStyle
+                              message: must be true if endpoint is an IP address
+                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
+                          volume:
+                            description: A PersistentVolumeClaim in the same namespace.
+                            properties:
+                              claimName:
+                                description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                  a restore mounts it in only one pod.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              path:
+                                description: Directory on the volume. It is created if it does not exist.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: must specify exactly one of s3, gcs, azure or volume
+                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                            isSet)'
+                    required:
+                    - store
+                    type: object
+                    x-kubernetes-validations:
+                    - message: must specify exactly one of name or snapshot
+                      rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
+                  recipients:
+                    description: Public keys that the backup is encrypted for, if it is known to be encrypted.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  revision:
+                    description: etcd revision of the backup, if known.
+                    type: integer
+                  sha256:
+                    description: SHA-256 digest of the snapshot, if known.
+                    maxLength: 512
+                    type: string
+                  snapshotBytes:
+                    description: Uncompressed size of the snapshot in bytes, if known.
+                    type: integer
+                  time:
+                    description: Time when the backup was taken, if known.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - location
+                type: object
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must have at most 42 characters: the safety snapshot is named after it'
+          rule: size(self.metadata.name) <= 42
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
   name: etcdmigrations.externaletcd.io
 spec:
   group: externaletcd.io
@@ -7471,7 +8697,7 @@ spec:
                 x-kubernetes-validations:
                 - message: must specify exactly one of backupRef, scheduleRef or location
                   rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet, isSet)'
-                - message: 'is immutable: delete this EtcdRestore and create another'
+                - message: 'is immutable: delete this object and create another'
                   rule: self == oldSelf
               newCluster:
                 description: EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore
@@ -7577,7 +8803,7 @@ spec:
             - message: 'is immutable: delete this EtcdRestore and create another'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef)
             - fieldPath: .recoveryTarget
-              message: 'is immutable: delete this EtcdRestore and create another'
+              message: 'is immutable: delete this object and create another'
               rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
             - fieldPath: .from.location
               message: must specify exactly one of name, snapshot or latest
@@ -8182,6 +9408,7 @@ rules:
   - externaletcd.io
   resources:
   - etcdbackupschedules
+  - etcdkeyrestores
   verbs:
   - get
   - list
@@ -8256,6 +9483,7 @@ rules:
   - etcdclusters/status
   - etcdbackupschedules/status
   - etcdrestores/status
+  - etcdkeyrestores/status
   - apiserverbindings/status
   - etcdmigrations/status
   verbs:
@@ -8408,6 +9636,8 @@ rules:
   - etcdbackupschedules/status
   - etcdrestores
   - etcdrestores/status
+  - etcdkeyrestores
+  - etcdkeyrestores/status
   - apiserverbindings
   - apiserverbindings/status
   - etcdmigrations
@@ -8436,6 +9666,7 @@ rules:
   - etcdbackups
   - etcdbackupschedules
   - etcdrestores
+  - etcdkeyrestores
   - apiserverbindings
   - etcdmigrations
   verbs:

@@ -19,7 +19,7 @@ KEYWORDS = {
     "network": ("network",),
     "proxy": ("proxy", "gateway"),
     "recovery": ("recovery", "commit"),
-    "restore": ("restore", "restorable", "import", "relay", "stage", "drill", "revision_bump"),
+    "restore": ("restore", "restorable", "import", "relay", "stage", "drill", "revision_bump", "undelete"),
     "runtime": ("runtime", "kube", "main"),
     "storage": ("storage", "claims", "memory", "ownership", "hibernation"),
     "tls": ("tls", "pki", "certificate", "certificates", "ca", "handshake"),

@@ -129,7 +129,7 @@ class Lab:
 
     # --- The schedule's pods
 
-    def _certificate(self) -> str:
+    def certificate(self) -> str:
         folder, identity = self.folder / "client", self.etcd.identity
         assert identity is not None
         folder.mkdir(exist_ok=True)
@@ -149,7 +149,7 @@ class Lab:
             namespace="ns",
             schedule=SCHEDULE,
             address=self._endpoint.address,
-            certificate=self._certificate(),
+            certificate=self.certificate(),
             recipients=recipients,
             interval_seconds=0.2,
         )
@@ -182,7 +182,7 @@ class Lab:
             cluster="a",
             cluster_id=hex_id((await self.etcd.client.status(self._endpoint)).cluster_id),
             endpoints={"m0": self._endpoint.address},
-            certificate=self._certificate(),
+            certificate=self.certificate(),
             verify="Restore",
         )
         await save(task, self.store, self.etcd.client, Progress())

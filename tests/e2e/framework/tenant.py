@@ -30,7 +30,7 @@ FLAGS = ("--etcd-servers", "--etcd-cafile", "--etcd-certfile", "--etcd-keyfile",
 
 @dataclass(kw_only=True, slots=True)
 class Tenant:
-    """A kubeadm cluster with three control plane nodes and a worker."""
+    """A kubeadm cluster, by default with three control plane nodes and a worker."""
 
     local: LocalCluster
     folder: Path
@@ -43,7 +43,7 @@ class Tenant:
     _stop: threading.Event = field(default_factory=threading.Event)
 
     @classmethod
-    def up(cls, name: str, etcd: Etcd, folder: Path) -> "Tenant":
+    def up(cls, name: str, etcd: Etcd, folder: Path, *, nodes: int = 4, control_planes: int = 3) -> "Tenant":
         """Create the cluster with an external etcd, using the status endpoints and the client Secret."""
         certificates = folder / "etcd-client"
         certificates.mkdir()
@@ -51,7 +51,10 @@ class Tenant:
             (certificates / file).write_bytes(content)
         servers = ",".join(etcd.get()["status"]["endpoints"]["external"])
         etcd_config = external_etcd.read(servers, certificates)
-        tenant = cls(local=LocalCluster.up(name, 4, Progress(), control_planes=3, etcd=etcd_config), folder=folder)
+        tenant = cls(
+            local=LocalCluster.up(name, nodes, Progress(), control_planes=control_planes, etcd=etcd_config),
+            folder=folder,
+        )
         tenant.local.load(artifacts.ensure_operator_image(Progress())[1])
         tenant.sign_in()
         return tenant

@@ -187,7 +187,7 @@ class KeyRestore:
         """Read the live keys at one revision, by default the latest."""
         await self._read_status()
         revision = revision or await self._read_revision()
-        live = {}
+        live: dict[bytes, KeyFacts] = {}
         for start, end in sorted(ranges_to_compare(self._task.selection, comparison.selected, comparison.layout)):
             pages = read_pages(self._client, self._endpoint, start, end, revision=revision, max_keys=_KEYS_PER_PAGE)
             async for page in pages:

@@ -1,0 +1,199 @@
+"""The programs `restore-keys` and `usage` against real etcd, and on objects that a real kube-apiserver has stored."""
+
+import asyncio
+import json
+import subprocess
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.keyspace import restore, usage
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, TASK_VARIABLE, Succeeded
+from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.keyspace.transactions import TransactionLimits
+from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, UsageTask
+from integration.api_server import ApiServer
+from integration.continuous import Lab, continuous_lab
+from integration.etcd_processes import NEWEST_ETCD_VERSION
+from localcluster.build.artifacts import ensure_kubectl
+from localcluster.progress import Progress
+
+ALL_VERSIONS = pytest.mark.parametrize(
+    "lab",
+    [NEWEST_ETCD_VERSION, *(pytest.param(version, marks=pytest.mark.platform) for version in ("3.6.16", "3.5.35"))],
+    indirect=True,
+)
+
+
+@pytest.fixture
+async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
+    monkeypatch.setattr(restore, "QUIET_SECONDS", 0)
+    monkeypatch.setattr("etcd_operator.agent.restore.fetch.MIN_FREE_DISK_FRACTION", 0)
+    monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "store")}))
+    async with continuous_lab(tmp_path, monkeypatch, getattr(request, "param", NEWEST_ETCD_VERSION)) as created:
+        yield created
+
+
+@dataclass
+class Pod:
+    lab: Lab
+    task: KeyRestoreTask
+
+    @classmethod
+    async def for_new_backup(cls, lab: Lab, selection: Selection, **fields: Any) -> "Pod":
+        manifest = await lab.back_up()
+        lab.monkeypatch.setenv(NAME_VARIABLE, manifest.name)
+        task = KeyRestoreTask(
+            uid="u",
+            address=lab.etcd.endpoint("m0").address,
+            certificate=lab.certificate(),
+            cluster_id=manifest.cluster_id,
+            lineage=(manifest.cluster_id,),
+            selection=selection,
+            quota_bytes=2**31,
+            limits=TransactionLimits(),
+        )
+        return cls(lab, replace(task, **fields))
+
+    async def run(self, preview: dict[str, Any] | None = None) -> dict[str, Any]:
+        """Preview, or write what an earlier result has previewed."""
+        task = self.task
+        if preview:
+            fields, expires_at = preview["preview"], datetime.now(UTC) + timedelta(minutes=5)
+            task = replace(
+                task, confirmed=ConfirmedPreview(id=fields["id"], revision=fields["revision"], expires_at=expires_at)
+            )
+        self.lab.monkeypatch.setenv(TASK_VARIABLE, TypeAdapter(KeyRestoreTask).dump_json(task).decode())
+        result = await restore.main(self.lab.folder)
+        assert len(Succeeded(result).to_json().encode()) < 4096
+        return result
+
+
+async def values(lab: Lab) -> dict[bytes, bytes]:
+    _, pairs = await lab.contents()
+    return {key: value for key, value, *_ in pairs}
+
+
+@ALL_VERSIONS
+async def test_only_missing_keys_without_a_lease_are_created(lab: Lab) -> None:
+    small = {b"/app/%d" % number: b"value" for number in range(200)}
+    large = {b"/app/large/%d" % number: bytes(700_000) for number in range(3)}
+    for key, value in {**small, **large, b"/apple": b"", b"/app/deleted": b""}.items():
+        await lab.put(key, value=value)
+    await lab.delete(b"/app/deleted")
+    await lab.put(b"/app/leased", lease=await lab.grant(600))
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+    await lab.delete(b"/app")
+    await lab.put(b"/app/1", value=b"before the preview")
+    preview = await pod.run()
+    assert preview["preview"]["resources"] == [{"name": "(other)", "create": 202, "skip": 2}]
+    assert len(await values(lab)) == 1
+    await lab.put(b"/app/2", value=b"after the preview")
+
+    for _attempt in range(2):
+        assert await pod.run(preview) == {"result": {"keys": 201, "recreated": ["/app/2"]}}
+    assert await values(lab) == small | large | {b"/app/1": b"before the preview", b"/app/2": b"after the preview"}
+
+
+async def test_key_that_was_deleted_after_the_preview_does_not_return(lab: Lab) -> None:
+    await lab.put(b"/app/a", b"/app/b")
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+    await lab.delete(b"/app/a")
+    preview = await pod.run()
+    await lab.delete(b"/app/b")
+    assert "out of date" in (await pod.run(preview))["refusal"]
+    assert await values(lab) == {}
+
+
+async def test_keys_that_would_fill_the_quota_are_refused(lab: Lab) -> None:
+    await lab.put(b"/app/a", value=bytes(500_000))
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"), quota_bytes=2**20)
+    await lab.delete(b"/app")
+    assert "quotaBackendBytes" in (await pod.run())["refusal"]
+
+
+@ALL_VERSIONS
+async def test_replace_changes_only_its_prefix(lab: Lab) -> None:
+    await lab.put(b"/red/same", b"/red/changed", b"/red/deleted", b"/reddish/a")
+    expected = await values(lab)
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/red"), replaces=True)
+    await lab.put(b"/red/changed", b"/red/new", b"/reddish/a", value=b"later")
+    await lab.delete(b"/red/deleted")
+    preview = await pod.run()
+    assert preview["preview"]["resources"] == [{"name": "(other)", "create": 1, "overwrite": 1, "delete": 1, "skip": 1}]
+    await lab.put(b"/reddish/b")
+    assert "result" in await pod.run(preview)
+    assert await values(lab) == expected | {b"/reddish/a": b"later", b"/reddish/b": b"value"}
+
+
+@pytest.mark.slow
+async def test_objects_of_a_real_api_server_are_understood(lab: Lab, tmp_path: Path) -> None:
+    folder, files = tmp_path / "api", lab.certificate()
+    folder.mkdir()
+    flags = {"etcd-cafile": f"{files}/ca.crt", "etcd-certfile": f"{files}/tls.crt", "etcd-keyfile": f"{files}/tls.key"}
+    server = ApiServer(folder, etcd={"etcd-servers": lab.etcd.members["m0"].client_url, **flags})
+
+    def kubectl(*arguments: str) -> str:
+        command = [str(ensure_kubectl(Progress())), f"--kubeconfig={server.admin_kubeconfig}", *arguments]
+        return subprocess.check_output(command, text=True, timeout=60)
+
+    try:
+        await asyncio.to_thread(server.start)
+        kubectl("create", "namespace", "shop")
+        kubectl("create", "service", "nodeport", "web", "--tcp=80", "--node-port=30080", "-n", "shop")
+        kubectl("create", "configmap", "orders", "-n", "shop")
+        uid = kubectl("get", "configmap/orders", "-n", "shop", "-o", "jsonpath={.metadata.uid}")
+        pod = await Pod.for_new_backup(lab, Selection(namespaces=("shop",)))
+        kubectl("delete", "service/web", "configmap/orders", "-n", "shop")
+        kubectl("create", "service", "nodeport", "other", "--tcp=80", "--node-port=30080")
+        preview = await pod.run()
+        (conflict,) = preview["preview"]["conflicts"]
+        assert "services default/other has taken its node port 30080" in conflict
+        assert await pod.run(preview) == {"result": {"keys": 1, "recreated": []}}
+        assert kubectl("get", "configmap/orders", "-n", "shop", "-o", "jsonpath={.metadata.uid}") == uid
+
+        kubectl("delete", "namespace", "shop", "--wait=false")  # No controller finishes this deletion.
+        assert "namespaces shop is still being deleted" in (await pod.run())["refusal"]
+        assert "A client has written" in await refusal_of_replace(lab)
+    finally:
+        server.close()
+
+
+async def refusal_of_replace(lab: Lab) -> str:
+    """Preview a Replace for as long as a running API server needs to renew its leases."""
+    lab.monkeypatch.setattr(restore, "QUIET_SECONDS", 11)
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/registry"), replaces=True)
+    await lab.put(b"/registry/configmaps/shop/later")
+    return str((await pod.run())["refusal"])
+
+
+@ALL_VERSIONS
+async def test_usage_of_a_member_and_of_its_backup_agree_with_etcd(
+    lab: Lab, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for _ in range(30):
+        revision = await lab.put(b"/registry/configmaps/shop/loop", value=bytes(50_000))
+    await lab.compact(revision - 9)
+    await lab.put(b"/app/config/a")
+    pod = await Pod.for_new_backup(lab, Selection())
+    member = UsageTask(
+        endpoints={"m0": pod.task.address}, cluster_id=pod.task.cluster_id, certificate=lab.certificate()
+    )
+    for task in (member, UsageTask()):
+        lab.monkeypatch.setenv(TASK_VARIABLE, TypeAdapter(UsageTask).dump_json(task).decode())
+        await usage.main(lab.folder)
+        measured = Usage.model_validate_json(capsys.readouterr().out.rpartition(USAGE_LINE_PREFIX)[2])
+        report = await lab.etcd.client.status(lab.etcd.endpoint("m0"))
+        assert (measured.keys, measured.revision, measured.size_bytes) == (2, report.revision, report.db_size)
+        assert measured.size_bytes - measured.free_bytes == pytest.approx(report.db_size_in_use, abs=2**17)
+        assert (measured.groups[0].resource, measured.groups[0].namespace, measured.groups[0].writes) == (
+            "configmaps",
+            "shop",
+            10,
+        )
