@@ -46,7 +46,7 @@ def run(world: World, seconds: int, until: Callable[[], bool] = lambda: False) -
 
 
 @contextmanager
-def fault_at_any_write(world: World, fault: Fault, *, min_writes: int = 1, limit: int = 99) -> Iterator[None]:
+def fault_at_any_write(world: World, fault: Fault, *, min_writes: int = 1, limit: int | None = None) -> Iterator[None]:
     """Run the block after the fault, once for each write of the next 40 reconciles, and once without a fault."""
     with sweep_writes(world.operator, fault, limit=limit) as sweep:
         for _ in range(40):

@@ -26,6 +26,7 @@ _FIRST_FAULT_POSITION: dict[Fault, int] = {
     "fail after": 3,
     "between": 2,
 }
+MAX_WRITES = 99
 #: The exit codes of a copy. Any other code is a failure.
 _PASSED, _FAULT_NOT_REACHED, _FAILED = 10, 11, 12
 
@@ -92,19 +93,21 @@ def run_in_copy(rest: Callable[[], object], description: str) -> None:
 
 
 @contextmanager
-def sweep_writes(operator: Operator, fault: Fault, *, key: Key | None = None, limit: int = 99) -> Iterator[Sweep]:
+def sweep_writes(
+    operator: Operator, fault: Fault, *, key: Key | None = None, limit: int | None = None
+) -> Iterator[Sweep]:
     """Run the block once for each write in it, with the fault at that write, and once without a fault.
 
     Args:
         key: The object whose writes count, as for `Operator.run`.
-        limit: The last write that can get the fault.
+        limit: The last write that gets the fault. Without it, the block must make fewer than `MAX_WRITES`.
     """
     sweep, run = Sweep(), operator.run
 
     def run_with_copies(faults: Mapping[int, Fault] | None = None, **options: Any) -> list[str]:
         if sweep.is_injected or sweep.is_stopped or options.get("key") != key:
             return run(faults, **options)
-        for position in range(sweep.writes + 1, limit + 1):
+        for position in range(sweep.writes + 1, (limit or MAX_WRITES) + 1):
             if not is_swept(position, fault):
                 continue
             nth = position - sweep.writes
@@ -119,6 +122,7 @@ def sweep_writes(operator: Operator, fault: Fault, *, key: Key | None = None, li
                 break
         writes = run(faults, **options)
         sweep.writes += len(writes)
+        assert limit or sweep.writes < MAX_WRITES, "the operator keeps writing"
         return writes
 
     with sweep.end_copies(), patch.object(operator, "run", run_with_copies):
