@@ -1127,6 +1127,15 @@ spec:
                       items:
                         type: string
                         maxLength: 512
+                    deleted:
+                      description: Objects that were deleted again at once, for example because their owner does
+                        not exist. They do not count.
+                      type: array
+                      maxItems: 64
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
                 conditions:
                   description: 'Conditions of the restore. Ready: the keys were written. Degraded: a problem needs
                     attention.'

@@ -7042,6 +7042,15 @@ spec:
               result:
                 description: What was written. Present in the phase Completed.
                 properties:
+                  deleted:
+                    description: Objects that were deleted again at once, for example because their owner does not
+                      exist. They do not count.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                   keys:
                     description: Number of keys that were created, overwritten or deleted.
                     type: integer

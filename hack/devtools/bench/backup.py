@@ -85,7 +85,7 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
     `time_pod_startup` returns the seconds that three baseline pods take to start.
     """
     startup_seconds = time_pod_startup()
-    cluster.apply(_manifest(mib), namespace=NAMESPACE)
+    cluster.apply(large_cluster(mib), namespace=NAMESPACE)
     cluster.wait_for_one(environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
     endpoints = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()
     asyncio.run(write_objects(list(endpoints.values()), mib))
@@ -94,7 +94,7 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
         with PutLatencyProbe(endpoints=list(endpoints.values())) as puts:
             time.sleep(LEAD_IN_SECONDS)
             puts.phase = "save"
-            save_seconds = _time_baseline_save(next(iter(endpoints.values())), snapshot)
+            save_seconds = time_baseline_save(next(iter(endpoints.values())), snapshot)
             puts.phase = "between"
             time.sleep(LEAD_IN_SECONDS)
             puts.phase = "backup"
@@ -127,7 +127,7 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
     )
 
 
-def _manifest(mib: int) -> kube.Manifest:
+def large_cluster(mib: int) -> kube.Manifest:
     """Return an EtcdCluster with room for the data and a restored copy."""
     manifest = etcd_cluster(NAME)
     manifest["spec"]["storage"]["size"] = f"{6 * mib + 1024}Mi"
@@ -205,7 +205,7 @@ def s3_store(cluster: kube.Cluster, folder: Path) -> Iterator[tuple[S3Server, ku
         server.stop()
 
 
-def _time_baseline_save(endpoint: Endpoint, snapshot: Path) -> float:
+def time_baseline_save(endpoint: Endpoint, snapshot: Path) -> float:
     """Return the duration of `etcdctl snapshot save` in seconds."""
     assert endpoint.tls is not None
     # The certificate contains DNS names but not the pod IP, and etcdctl cannot override the server name.

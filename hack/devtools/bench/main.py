@@ -26,6 +26,7 @@ from devtools.bench import migrate as bench_migrate
 from devtools.bench import pitr as bench_pitr
 from devtools.bench import proxy as bench_proxy
 from devtools.bench import steady_state
+from devtools.bench import usage as bench_usage
 from devtools.bench.baseline import (
     BENCH_TIMEOUT_SECONDS,
     NAMESPACE,
@@ -211,6 +212,13 @@ def run_pitr(options: argparse.Namespace) -> None:
     print_report(report, options)
 
 
+def run_usage(options: argparse.Namespace) -> None:
+    """Benchmark `kubectl etcd usage` against `etcdctl snapshot save`."""
+    with bench_namespace(open_cluster(options)) as cluster:
+        report = asdict(bench_usage.measure(cluster, mib=options.mib))
+    print_report(report, options)
+
+
 def run_defrag(options: argparse.Namespace) -> None:
     """Benchmark the write gap during a defragmentation, with and without the proxies."""
     with bench_namespace(open_cluster(options)) as cluster:
@@ -373,6 +381,9 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     pitr_parser = commands.add_parser("pitr", parents=[common], help="measure continuous backup and its replay")
     pitr_parser.add_argument("--targets", type=at_least(1), default=20, help="revisions to compare (default: 20)")
     pitr_parser.set_defaults(run=run_pitr)
+    usage_parser = commands.add_parser("usage", parents=[common], help="measure kubectl etcd usage on a large database")
+    usage_parser.add_argument("--mib", type=at_least(1), default=1024, help="data size in MiB (default: %(default)s)")
+    usage_parser.set_defaults(run=run_usage)
     defrag_parser = commands.add_parser("defrag", parents=[common], help="measure the write gap of a defragmentation")
     defrag_parser.add_argument("--mib", type=at_least(1), default=256, help="data size in MiB (default: %(default)s)")
     defrag_parser.add_argument("--rounds", type=at_least(1), default=3, help="number of rounds (default: %(default)s)")

@@ -146,6 +146,8 @@ class KeyRestoreResult(ApiModel):
     """Number of keys that were created, overwritten or deleted."""
     recreated: _Texts = ()
     """Objects that a controller or a user created after the preview. They were not changed, and have another UID."""
+    deleted: _Texts = ()
+    """Objects that were deleted again at once, for example because their owner does not exist. They do not count."""
 
 
 class EtcdKeyRestoreStatus(ResourceStatus):

@@ -8,6 +8,7 @@ from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestoreMode
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd import terminal
@@ -63,6 +64,11 @@ def undelete_keys(
         if preview:
             view = terminal.render(preview_view(restore, datetime.now(UTC)))
             (terminal.note if options.output else print)(f"\n{view}\n")
+        if target and restore.status.source:
+            location = restore.status.source.location
+            terminal.note(
+                f"The replay's result stays in the store until you delete {store_url(location.store)}{location.name}.*"
+            )
         if preview is None or restore.status.phase == "Failed":
             raise CommandError(restore.status.message)
         changes.confirm(kubectl, cluster, key_restore_consequences(restore), options)
@@ -74,8 +80,13 @@ def undelete_keys(
         cleanup.pop_all()
     confirmed = changes.patch(kubectl, restore, {"spec": {"confirm": preview.id}})
     finished = changes.finish(kubectl, EtcdKeyRestore, confirmed, options, verb="confirmed", check=key_restore_progress)
-    for description in finished.status.result.recreated if finished and finished.status.result else ():
-        terminal.note(f"  Created by another client first: {description}")
+    if finished and (result := finished.status.result):
+        for title, names in (
+            ("Created by another client first:", result.recreated),
+            ("Deleted again:", result.deleted),
+        ):
+            if names:
+                terminal.note("\n  ".join((title, *names)))
 
 
 def _find_source(

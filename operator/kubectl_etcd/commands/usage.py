@@ -23,7 +23,7 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import Output
 from kubectl_etcd.model.backups import choose_decryption
 from kubectl_etcd.model.members import is_hibernated
-from kubectl_etcd.model.usage_advice import choose_remedies
+from kubectl_etcd.model.usage_advice import Remedy, choose_remedies
 from kubectl_etcd.model.usage_pods import backup_pod, known_prefixes, member_pod
 from kubectl_etcd.model.usage_view import remedies_view, usage_view
 
@@ -51,6 +51,8 @@ def show_usage(
         title, usage = _measure_member(kubectl, cluster)
     quota_bytes = cluster.spec.options.quota_backend_bytes.bytes if cluster else None
     remedies = choose_remedies(usage, name or "NAME", quota_bytes)
+    if file or backup_name:  # The revision and the keys may not be those of the running cluster.
+        remedies = [Remedy(remedy.text) for remedy in remedies]
     if output:
         context = {"source": title, "quotaBytes": quota_bytes, "remedies": list(map(asdict, remedies))}
         print(terminal.serialize(context | usage.model_dump(by_alias=True, mode="json"), output))

@@ -21,7 +21,10 @@ class Remedy:
 
 
 def choose_remedies(usage: Usage, cluster: str, quota_bytes: int | None) -> list[Remedy]:
-    """Return the remedies in the order in which to apply them. `quota_bytes` is None if it is unknown."""
+    """Return the remedies in the order in which to apply them. `quota_bytes` is None if it is unknown.
+
+    The result is empty only if the database is known to be well below its quota.
+    """
     if quota_bytes and usage.size_bytes < _COMFORTABLE_FRACTION * quota_bytes:
         return []
     stored_bytes = max(usage.current_bytes + usage.history_bytes, 1)
@@ -40,12 +43,12 @@ def choose_remedies(usage: Usage, cluster: str, quota_bytes: int | None) -> list
         )
     if has_many_keys and largest and largest.current_bytes >= _CAUSE_FRACTION * usage.current_bytes:
         remedies.append(_deletion(largest, cluster))
-    if has_long_history or remedies:
+    has_free_pages = usage.free_bytes >= threshold_bytes
+    if has_long_history or remedies or not has_free_pages:
         text = "Compact the history. To keep less of it, lower spec.options.autoCompaction.retention."
         remedies.append(Remedy(text, f"etcd ctl {cluster} -- compaction {usage.revision}" if has_long_history else ""))
-    if remedies or usage.free_bytes >= threshold_bytes:
-        remedies.append(Remedy("Defragment the members, which releases the free pages.", f"etcd defrag {cluster}"))
-    if has_many_keys and quota_bytes and scale * usage.current_bytes >= _COMFORTABLE_FRACTION * quota_bytes:
+    remedies.append(Remedy("Defragment the members, which releases the free pages.", f"etcd defrag {cluster}"))
+    if quota_bytes and scale * usage.current_bytes >= _CAUSE_FRACTION * quota_bytes:
         remedies.append(Remedy("If you need the keys, raise spec.options.quotaBackendBytes.", f"edit etcd {cluster}"))
     return remedies
 

@@ -191,7 +191,7 @@ def test_many_objects_return_although_the_pod_is_killed(
         )
         while not count():
             assert not command.done(), command.result()
-        (pod,) = etcd.cluster.list("pods", etcd.namespace, labels="externaletcd.io/store-pod")
+        (pod,) = (pod for pod in etcd.cluster.list("pods", etcd.namespace) if pod["metadata"]["name"].endswith("-keys"))
         assert local.exec(pod["spec"]["nodeName"], ["pkill", "-KILL", "-f", "agent restore-keys"]).returncode == 0
         assert count() < MANY
         command.result()

@@ -21,6 +21,7 @@ from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, UsageTas
 from integration.api_server import ApiServer
 from integration.continuous import Lab, continuous_lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION
+from integration.support import until
 from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
 
@@ -34,6 +35,7 @@ ALL_VERSIONS = pytest.mark.parametrize(
 @pytest.fixture
 async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
     monkeypatch.setattr(restore, "QUIET_SECONDS", 0)
+    monkeypatch.setattr(restore, "SETTLE_SECONDS", 0)
     monkeypatch.setattr("etcd_operator.agent.restore.fetch.MIN_FREE_DISK_FRACTION", 0)
     monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "store")}))
     async with continuous_lab(tmp_path, monkeypatch, getattr(request, "param", NEWEST_ETCD_VERSION)) as created:
@@ -97,7 +99,7 @@ async def test_only_missing_keys_without_a_lease_are_created(lab: Lab) -> None:
     await lab.put(b"/app/2", value=b"after the preview")
 
     for _attempt in range(2):
-        assert await pod.run(preview) == {"result": {"keys": 201, "recreated": ["/app/2"]}}
+        assert await pod.run(preview) == {"result": {"keys": 201, "recreated": ["/app/2"], "deleted": []}}
     assert await values(lab) == small | large | {b"/app/1": b"before the preview", b"/app/2": b"after the preview"}
 
 
@@ -109,6 +111,31 @@ async def test_key_that_was_deleted_after_the_preview_does_not_return(lab: Lab) 
     await lab.delete(b"/app/b")
     assert "out of date" in (await pod.run(preview))["refusal"]
     assert await values(lab) == {}
+
+
+async def test_key_that_is_deleted_again_does_not_count(lab: Lab) -> None:
+    async def collect_garbage() -> None:
+        async def exists() -> bool:
+            return bool(await values(lab))
+
+        await until(exists)
+        await lab.delete(b"/app/orphan")
+
+    await lab.put(b"/app/kept", b"/app/orphan")
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+    await lab.delete(b"/app")
+    preview = await pod.run()
+    lab.monkeypatch.setattr(restore, "SETTLE_SECONDS", 2)
+    result, _ = await asyncio.gather(pod.run(preview), collect_garbage())
+    assert result == {"result": {"keys": 1, "recreated": [], "deleted": ["/app/orphan"]}}
+
+
+@pytest.mark.parametrize("prefix", ["/tenants", "/tenants/a/secrets"])
+async def test_replace_needs_the_exact_prefix_of_an_api_server(lab: Lab, prefix: str) -> None:
+    await lab.put(b"/tenants/a/namespaces/kube-system", b"/tenants/a/secrets/shop/token")
+    pod = await Pod.for_new_backup(lab, Selection(prefix=prefix), replaces=True)
+    await lab.put(b"/tenants/a/secrets/shop/later")
+    assert "Choose one of /tenants/a/." in (await pod.run())["refusal"]
 
 
 async def test_keys_that_would_fill_the_quota_are_refused(lab: Lab) -> None:
@@ -155,7 +182,7 @@ async def test_objects_of_a_real_api_server_are_understood(lab: Lab, tmp_path: P
         preview = await pod.run()
         (conflict,) = preview["preview"]["conflicts"]
         assert "services default/other has taken its node port 30080" in conflict
-        assert await pod.run(preview) == {"result": {"keys": 1, "recreated": []}}
+        assert await pod.run(preview) == {"result": {"keys": 1, "recreated": [], "deleted": []}}
         assert kubectl("get", "configmap/orders", "-n", "shop", "-o", "jsonpath={.metadata.uid}") == uid
 
         kubectl("delete", "namespace", "shop", "--wait=false")  # No controller finishes this deletion.

@@ -8,7 +8,7 @@ import hashlib
 import json
 import os
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -35,6 +35,7 @@ from etcd_operator.core.keyspace.changes import (
     Comparison,
     KeyFacts,
     check_no_other_writer,
+    check_one_tenant,
     other_writer_error,
     plan_missing,
     plan_replace,
@@ -48,6 +49,8 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 
 #: How long a prefix must have no writes before a Replace. A kube-apiserver renews its leases every 10 seconds.
 QUIET_SECONDS = 20.0
+#: How long the garbage collector and other controllers get to react before the result is checked.
+SETTLE_SECONDS = 2.0
 #: etcd loads all values of a page at once.
 _KEYS_PER_PAGE = 64
 #: A value takes whole pages of the database, or shares pages that are not full.
@@ -164,14 +167,14 @@ class KeyRestore:
             if rejected and self._task.replaces:
                 raise other_writer_error(comparison, rejected[0])
             print(f"Sent {number} of {len(transactions)} transactions.", flush=True)
+        await asyncio.sleep(SETTLE_SECONDS)
         comparison = await self._read_again(comparison)
         if self._task.replaces:
             check_no_other_writer(comparison, self._task.selection)
             if remaining := self._plan(comparison).writes:
                 raise other_writer_error(comparison, remaining[0].key)
             return {"keys": len(changes.writes)}
-        recreated = [comparison.describe(key) for key in rejected if _is_recreated(comparison, key)]
-        return {"keys": len(changes.writes) - len(recreated), "recreated": _limit_texts(recreated)}
+        return _verify_created(comparison, changes, set(rejected))
 
     async def _compare(self) -> Comparison:
         selection = self._task.selection
@@ -204,8 +207,18 @@ class KeyRestore:
             raise RefusedError("The cluster was restored, recovered or created again after this restore was requested.")
         return report
 
+    async def _check_writable(self) -> MemberReport:
+        """An alarm can begin between two transactions, and etcd may not apply NOSPACE to nested ones."""
+        report = await self._read_status()
+        if report.alarms:
+            raise RefusedError(f"etcd has a {report.alarms[0].kind} alarm. Resolve that first.")
+        return report
+
     def _plan(self, comparison: Comparison) -> Changes:
-        return plan_replace(comparison, self._task.selection) if self._task.replaces else plan_missing(comparison)
+        if not self._task.replaces:
+            return plan_missing(comparison)
+        check_one_tenant(comparison, self._task.selection, [prefix.encode() for prefix in self._task.known_prefixes])
+        return plan_replace(comparison, self._task.selection)
 
     def _preview_id(self, comparison: Comparison, changes: Changes) -> str:
         """A Replace plans fewer writes with each attempt. `check_no_other_writer` protects its preview instead."""
@@ -220,9 +233,7 @@ class KeyRestore:
 
     async def _prepare(self, comparison: Comparison, changes: Changes) -> list[list[Change]]:
         """Return the transactions, if etcd can take them. A NOSPACE alarm would stop the writes of all clients."""
-        report, quota_bytes = await self._read_status(), self._task.quota_bytes
-        if report.alarms:
-            raise RefusedError(f"etcd rejects writes because of a {report.alarms[0].kind} alarm. Resolve that first.")
+        report, quota_bytes = await self._check_writable(), self._task.quota_bytes
         needed_bytes = int(_SPACE_FACTOR * sum(change.size_bytes for change in self._pending(comparison, changes)))
         if needed_bytes and report.db_size_in_use + needed_bytes > FULL_QUOTA_FRACTION * quota_bytes:
             raise RefusedError(
@@ -242,17 +253,22 @@ class KeyRestore:
             )
             for change in transaction
         ]
-        await self._read_status()
+        await self._check_writable()
         applied = await self._client.write_guarded(self._endpoint, writes)
         return [write.key for write, is_applied in zip(writes, applied, strict=True) if not is_applied]
 
 
-def _is_recreated(comparison: Comparison, key: bytes) -> bool:
-    """Return whether another client has created the key. An earlier attempt may have created it instead."""
-    wanted, live = comparison.selected[key], comparison.live.get(key)
-    if live and live.metadata and wanted.metadata:
-        return live.has_other_uid(wanted)
-    return live is None or live.digest != wanted.digest
+def _verify_created(comparison: Comparison, changes: Changes, rejected: Set[bytes]) -> dict[str, Any]:
+    """Return the result of the mode Missing. A `rejected` key existed, but an earlier attempt may have created it."""
+    recreated, deleted = [], []
+    for key in (change.key for change in changes.writes):
+        wanted, live = comparison.selected[key], comparison.live.get(key)
+        if live is None or live.is_terminating:
+            deleted.append(comparison.describe(key))
+        elif live.has_other_uid(wanted) or (key in rejected and not wanted.metadata and live.digest != wanted.digest):
+            recreated.append(comparison.describe(key))
+    keys = len(changes.writes) - len(recreated) - len(deleted)
+    return {"keys": keys, "recreated": _limit_texts(recreated), "deleted": _limit_texts(deleted)}
 
 
 def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:
@@ -271,7 +287,7 @@ def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:
 def _limit_texts(texts: Sequence[str]) -> list[str]:
     for count in range(len(texts)):
         if _json_bytes(texts[: count + 1]) > _MAX_TEXTS_BYTES or count == _MAX_TEXTS:
-            return [*texts[:count], f"{len(texts) - count} more are not listed."]
+            return [*texts[:count], f"({len(texts) - count} more)"]
     return list(texts)
 
 

@@ -12,14 +12,13 @@ from pydantic import ValidationError
 from etcd_operator.api.key_restore import KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
 from etcd_operator.controllers.keyrestore.resources import expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
-from etcd_operator.core.apiserver.prefixes import overlaps
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.problem import Problem, list_names, sentences
+from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Step
 
 #: A source with one of these problems cannot be corrected, because `spec.from` is immutable.
@@ -54,7 +53,10 @@ def _fail(observed: Observation, reason: str, cause: str) -> KeyRestorePlan:
     if current_phase(observed) == "Restoring":
         outcome = "Some keys may have been written. To continue, create another EtcdKeyRestore."
         if observed.restore.spec.mode == "Replace":
-            outcome += f" EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
+            outcome += (
+                " Keep the clients of the prefix stopped until then, because it can have old and new keys."
+                f" EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
+            )
     return KeyRestorePlan(phase="Failed", problem=Problem(reason=reason, message=sentences(cause, outcome)))
 
 
@@ -84,8 +86,10 @@ def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan
             f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup. You can start their "
             f"clients. EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
         )
-    elif result.recreated:
-        message += " status.result.recreated lists the objects that were created again before the restore reached them."
+    if result.recreated:
+        message += " status.result.recreated lists the objects that another client created first."
+    if result.deleted:
+        message += " status.result.deleted lists those that were deleted again at once. Check that their owners exist."
     return replace(_progress("Completed", message), result=result)
 
 
@@ -124,26 +128,6 @@ def _check_cluster_active(observed: Observation) -> KeyRestorePlan | None:
     state = "paused" if observed.cluster.spec.paused else "hibernated"
     cause = f"EtcdCluster {observed.cluster.metadata.name} is {state}. Resume it, and try again."
     return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)
-
-
-def _check_one_tenant(observed: Observation) -> KeyRestorePlan | None:
-    """Refuse to replace a prefix that is shorter than that of an API server, because it can have other tenants."""
-    assert observed.cluster is not None
-    if observed.restore.spec.mode != "Replace":
-        return None
-    prefix = (observed.restore.spec.keys.prefix or "").removesuffix("/") + "/"
-    owners = observed.cluster.status.key_prefixes or ()
-    longer = sorted(
-        owner.prefix for owner in owners if overlaps(owner.prefix, prefix) and len(owner.prefix) > len(prefix)
-    )
-    if not longer and prefix != "/":
-        return None
-    cause = sentences(
-        f"Replace restores one tenant, but {prefix} can have the keys of several.",
-        f"Choose one of the prefixes {list_names(longer)}." if longer else "Choose a longer prefix.",
-        "To restore all keys, use an EtcdRestore.",
-    )
-    return _fail(observed, RestoreReason.REFUSED, cause)
 
 
 def _select_source(observed: Observation) -> KeyRestorePlan | None:
@@ -246,7 +230,6 @@ _RULES: tuple[Callable[[Observation], KeyRestorePlan | None], ...] = (
     _check_same_data,
     _check_expiry,
     _check_cluster_active,
-    _check_one_tenant,
     _select_source,
     _preview,
     _wait_for_confirmation,

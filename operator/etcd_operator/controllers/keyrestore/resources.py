@@ -80,6 +80,9 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
             prefix=spec.keys.prefix or "", namespaces=spec.keys.namespaces or (), resources=spec.keys.resources or ()
         ),
         replaces=spec.mode == "Replace",
+        known_prefixes=tuple(owner.prefix for owner in cluster.status.key_prefixes or ())
+        if spec.mode == "Replace"
+        else (),
         quota_bytes=cluster.spec.options.quota_backend_bytes.bytes,
         limits=_transaction_limits(cluster.spec.options.extra),
         confirmed=confirmed,

@@ -24,6 +24,7 @@ from etcd_operator.core.keyspace.layout import (
 from etcd_operator.core.keyspace.objects import ObjectMetadata, read_metadata, read_service_addresses
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import list_names
 
 Action = Literal["create", "overwrite", "delete"]
 #: The resource of keys that no API server uses.
@@ -148,7 +149,7 @@ def plan_missing(comparison: Comparison) -> Changes:
     obstacles = _find_obstacles(comparison, missing)
     wanted = {key: facts for key, facts in missing.items() if key not in obstacles}
     _check_none_terminating(comparison, wanted)
-    conflicts = [f"Skipped {comparison.describe(key)}: {obstacle}" for key, obstacle in obstacles.items()]
+    conflicts = _describe_obstacles(comparison, obstacles)
     for key, facts in comparison.selected.items():
         if key in wanted and facts.addresses is None:
             conflicts.append(f"The address of {comparison.describe(key)} is encrypted. Check that it is not in use.")
@@ -229,6 +230,15 @@ def _find_obstacles(comparison: Comparison, missing: Mapping[bytes, KeyFacts]) -
     return obstacles
 
 
+def _describe_obstacles(comparison: Comparison, obstacles: Mapping[bytes, str]) -> list[str]:
+    """Return one sentence for each obstacle, so that a missing namespace does not hide the other conflicts."""
+    names: defaultdict[str, list[str]] = defaultdict(list)
+    for key, obstacle in obstacles.items():
+        names[obstacle].append(comparison.describe(key))
+    ordered = sorted(names.items(), key=lambda item: len(item[1]))
+    return [f"Skipped {list_names(skipped, limit=1)}: {obstacle}" for obstacle, skipped in ordered]
+
+
 def _allocations(comparison: Comparison, key: bytes, facts: KeyFacts) -> Sequence[tuple[bytes, str]]:
     location = comparison.layout.locate(key)
     return [(location.prefix, printable(item.encode())) for item in sorted(facts.addresses or ())] if location else []
@@ -253,6 +263,22 @@ def plan_replace(comparison: Comparison, selection: Selection) -> Changes:
         if selection.has_key(key) and key not in wanted and not live.has_lease:
             changes.writes.append(Change(key=key, action="delete", size_bytes=len(key), mod_revision=live.mod_revision))
     return changes
+
+
+def check_one_tenant(comparison: Comparison, selection: Selection, known_prefixes: Sequence[bytes]) -> None:
+    """Raise `RefusedError` unless the prefix of a Replace is exactly that of an API server, or overlaps with none.
+
+    A shorter prefix has other tenants. Under a longer one, a running API server may happen to write nothing.
+    """
+    directory = selection.directory
+    prefixes = {*comparison.layout.prefixes, *KeyLayout(comparison.live).prefixes, *known_prefixes} - {directory}
+    overlapping = sorted(prefix for prefix in prefixes if prefix.startswith(directory) or directory.startswith(prefix))
+    if overlapping or directory == b"/":
+        choice = f"one of {list_names(list(map(printable, overlapping)))}" if overlapping else "a longer prefix"
+        raise RefusedError(
+            f"Replace restores all keys of one tenant, and {printable(directory)} is not the prefix of one. "
+            f"Choose {choice}. To restore all tenants, use an EtcdRestore."
+        )
 
 
 def check_no_other_writer(comparison: Comparison, selection: Selection) -> None:

@@ -2,7 +2,7 @@
 
 If a dependent is written before its owner, the garbage collector deletes it. If it is written later, the owner's
 controller creates another one. An owner and all its dependents therefore share a transaction where etcd's limits allow
-that. Otherwise, owners come first.
+that. Otherwise, owners come first. The owner of an object that is encrypted at rest is unknown, so it comes last.
 """
 
 from collections import defaultdict
@@ -16,6 +16,8 @@ from etcd_operator.core.keyspace.selection import RefusedError
 
 #: A controller creates a ServiceAccount as soon as a Namespace exists.
 _FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts")
+#: The order of unreadable objects. Those of other resources come before these, because they can own them.
+_USUAL_DEPENDENTS = ("replicasets", "jobs", "secrets", "configmaps", "pods")
 #: The protobuf framing of one nested transaction, and of the request with its Raft header.
 _WRITE_OVERHEAD_BYTES, _REQUEST_OVERHEAD_BYTES = 48, 512
 
@@ -38,25 +40,30 @@ def build_transactions(
 ) -> list[list[Change]]:
     """Return the transactions in the order in which to send them. Raises `RefusedError` if a key fits into none."""
 
-    def rank(family: Sequence[Change]) -> tuple[int, int]:
-        resource = resource_of(family[0].key)
-        # Objects without dependents, such as Secrets, exist before the pods that need them.
-        return (
-            _FIRST_RESOURCES.index(resource) if resource in _FIRST_RESOURCES else len(_FIRST_RESOURCES),
-            len(family),
-        )
-
     for change in changes:
         if not limits.allow([change]):
             raise RefusedError(f"The key {printable(change.key)} exceeds etcd's setting max-request-bytes. Raise it.")
     transactions: list[list[Change]] = []
-    for family in sorted(_families(changes), key=rank):
+    for family in sorted(_families(changes), key=lambda family: _rank(family, resource_of)):
         for group in [family] if limits.allow(family) else ([change] for change in family):
             if transactions and limits.allow([*transactions[-1], *group]):
                 transactions[-1] += group
             else:
                 transactions.append(list(group))
     return transactions
+
+
+def _rank(family: Sequence[Change], resource_of: Callable[[bytes], str]) -> tuple[int, int]:
+    resources = {resource_of(change.key) for change in family}
+    if first := resources.intersection(_FIRST_RESOURCES):
+        return 0, min(map(_FIRST_RESOURCES.index, first))
+    if family[0].metadata is None:
+        (resource,) = resources
+        return 3, _USUAL_DEPENDENTS.index(resource) if resource in _USUAL_DEPENDENTS else -1
+    # A custom resource is late, so that its controller has little time to generate a Secret that is still to come.
+    has_custom_resource = any("." in resource for resource in resources)
+    # Objects without dependents, such as ConfigMaps, exist before the pods that need them.
+    return 2 if has_custom_resource else 1, len(family)
 
 
 def _families(changes: Sequence[Change]) -> Iterator[list[Change]]:

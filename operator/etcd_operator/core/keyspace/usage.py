@@ -175,7 +175,9 @@ def measure_usage(
         if count % _WRITES_PER_PROGRESS_UPDATE == 0:
             on_progress(database.visited_bytes, size_bytes)
     on_progress(size_bytes, size_bytes)
-    layout = KeyLayout(table.rows, (DEFAULT_KEY_PREFIX, *(prefix.encode() for prefix in prefixes)))
+    layout = KeyLayout(table.rows, (prefix.encode() for prefix in prefixes))
+    if not any(prefix.startswith(DEFAULT_KEY_PREFIX) for prefix in layout.prefixes):
+        layout = KeyLayout((), (DEFAULT_KEY_PREFIX, *layout.prefixes))
     groups: defaultdict[_GroupName, _Totals] = defaultdict(_Totals)
     for key in table.rows:
         groups[_group_of(key, layout)].add(table.totals(key))

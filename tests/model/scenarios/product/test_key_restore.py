@@ -178,7 +178,7 @@ def test_replace_needs_its_safety_snapshot(world: Simulation) -> None:
     later = preview(world, mode="Replace")
     world.bucket.set_state("read-only")
     confirm(world)
-    assert outcome(world) == ("Failed", "SnapshotFailed")
+    world.run_until(lambda: outcome(world) == ("Failed", "SnapshotFailed"))
     assert keys(world) == later
 
 

@@ -38,7 +38,7 @@ class KeyRestores:
         backup = {key.encode(): _pair(key, 1) for key in self._bucket.backups[manifest.name].keys}
         client = cast(EtcdClient, _Client(self, task))
         clock = SimpleNamespace(now=lambda zone: self.kubernetes.store.now)
-        with patch.multiple(restore, datetime=clock, QUIET_SECONDS=0):
+        with patch.multiple(restore, datetime=clock, QUIET_SECONDS=0, SETTLE_SECONDS=0):
             endpoint = Endpoint(address=task.address)
             return await restore.KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint).run()
 

@@ -135,8 +135,8 @@ def transactions(max_operations: int) -> list[list[str]]:
 
 
 def test_owner_shares_a_transaction_with_its_dependents() -> None:
-    assert transactions(5) == [["namespaces", "secrets", "services"], ["deployments", "replicasets", "pods"]]
+    assert transactions(5) == [["namespaces", "services"], ["deployments", "replicasets", "pods", "secrets"]]
 
 
-def test_owner_precedes_dependents_that_do_not_fit() -> None:
-    assert transactions(3) == [["namespaces", "secrets"], ["services", "deployments"], ["replicasets", "pods"]]
+def test_owners_precede_dependents_and_encrypted_objects_that_do_not_fit() -> None:
+    assert transactions(3) == [["namespaces", "services"], ["deployments", "replicasets"], ["pods", "secrets"]]

@@ -42,7 +42,7 @@ def test_overwritten_and_deleted_values_are_history() -> None:
     assert (usage.keys, usage.revision, usage.free_bytes) == (1, 5, 3 * 4096)
     assert usage.current_bytes < 100 < 2 * len(VALUE) < usage.history_bytes
     assert 0 < usage.overhead_bytes < 5 * 4096
-    assert [(group.path, group.keys) for group in usage.groups] == [("/a/b/", 1), ("/a/c/", 0)]
+    assert {group.path: group.keys for group in usage.groups} == {"/a/b/": 1, "/a/c/": 0}
 
 
 def test_runaway_writer_is_named_first() -> None:
@@ -65,6 +65,21 @@ def test_many_objects_are_deleted_or_get_a_larger_quota() -> None:
 def test_free_pages_need_only_a_defragmentation() -> None:
     usage = measure([(b"a", b"b")], free_pages=100)
     assert [remedy.command for remedy in choose_remedies(usage, "a", usage.size_bytes)] == ["etcd defrag a"]
+
+
+def test_full_database_without_a_main_cause_has_remedies() -> None:
+    writes = [(b"/%d/a" % (number % 45), VALUE) for number in range(73)]
+    usage = measure(writes, free_pages=78)
+    assert [remedy.text.split()[0] for remedy in choose_remedies(usage, "a", usage.size_bytes)] == [
+        "Compact",
+        "Defragment",
+        "If",
+    ]
+
+
+def test_tenant_below_the_default_prefix_is_recognized() -> None:
+    usage = measure([(b"/registry/a/namespaces/kube-system", b"a"), (b"/registry/a/pods/shop/web", VALUE)])
+    assert (usage.groups[0].prefix, usage.groups[0].resource) == ("/registry/a/", "pods")
 
 
 @pytest.mark.parametrize("writes", [[], [(b"/\x1b[2J\xff/\n/a", VALUE)]])
