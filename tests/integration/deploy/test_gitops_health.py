@@ -152,6 +152,25 @@ def test_restore(world: Simulation, health: Health) -> None:
     assert health(RESTORE, "a-refused") == DEGRADED
 
 
+def test_key_restore(world: Simulation, health: Health) -> None:
+    kind, source = "EtcdKeyRestore", {"backupRef": {"name": "a-old"}}
+    start_cluster(world)
+    world.user.fill("a", 5)
+    world.user.back_up("a-old")
+    world.settle()
+    world.user.delete_all_keys("a")
+    world.user.restore_keys("a-keys", source)
+    world.run_until(lambda: world.phase(kind, "a-keys") == "AwaitingConfirmation")
+    assert health(kind, "a-keys") == PROGRESSING
+    world.user.confirm_key_restore("a-keys")
+    world.settle()
+    assert health(kind, "a-keys") == HEALTHY
+
+    world.user.restore_keys("a-expired", source, timeout="1m")
+    world.run_until(lambda: world.phase(kind, "a-expired") == "Failed")
+    assert health(kind, "a-expired") == DEGRADED
+
+
 def test_binding(world: Simulation, health: Health) -> None:
     start_cluster(world)
     world.api_servers["blue"].git_config = "script"

@@ -5,7 +5,9 @@ import re
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 
-_VERBS = "set|run|stop|delete|remove|restore|revert|add|raise|reduce|correct|create|recreate|rename|move|migrate|use"
+_VERBS = (
+    "set|change|run|stop|delete|remove|restore|revert|add|raise|reduce|correct|create|recreate|rename|move|migrate|use"
+)
 #: A sentence or a clause that tells the user to change something.
 _NEXT_STEP = re.compile(rf"(?:^|[.,;] (?:and |or |then )?)(?:{_VERBS})\b", re.IGNORECASE | re.MULTILINE)
 

@@ -602,9 +602,10 @@ class Etcd:
 
     def report(self, process: Process) -> MemberReport:
         """Return the response to a Status request, or raise `EtcdError`."""
-        if process.stalled or process.lacks_addresses:  # A member serves no clients until it has had a leader.
-            raise EtcdError(ErrorKind.TIMEOUT, "no answer")
         leader, data = self.leader_of(process), process.data
+        # A member serves no clients until it has had a leader. An only member needs no address to become one.
+        if process.stalled or (process.lacks_addresses and leader is None):
+            raise EtcdError(ErrorKind.TIMEOUT, "no answer")
         downgrade = None if writes_v2_entries(process.version) else data.applied.downgrade
         return MemberReport(
             cluster_id=data.cluster_id,

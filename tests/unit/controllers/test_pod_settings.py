@@ -10,7 +10,9 @@ import pytest
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.backup.resources import build_lookup_job, build_remove_job, build_save_job, job_settings
 from etcd_operator.controllers.cluster.operations.common.volume_pod import build_cleanup_pod
@@ -23,6 +25,7 @@ from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deplo
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore, Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.applied.rendering import find_spec_problems
+from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
 from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
@@ -32,6 +35,7 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import Connection, CopyTask, MigrationTask, VerifyTask
 from kubectl_etcd.model.members import client_pod
 from kubectl_etcd.model.uploads import Upload, upload_pod
+from kubectl_etcd.model.usage_pods import backup_pod, member_pod
 from support import backups
 from support.builders import live, make_state, observation
 
@@ -77,6 +81,17 @@ def migration_pod(applied: AppliedCluster, task: MigrationTask) -> Manifest:
     return MigrationBuilder(migration, cluster_of(applied), "i").pod("m", task, "mark")
 
 
+def key_restore_pod(applied: AppliedCluster) -> Manifest:
+    spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "b"}}, "keys": {"prefix": "/app"}}
+    restore = EtcdKeyRestore.model_validate({"spec": spec})
+    run = build_run(restore, cluster_of(applied), RestoreSource(location=LOCATION), "https://a:2379")
+    return run.task.build_pod("i", {})
+
+
+def usage_pod(applied: AppliedCluster) -> Manifest:
+    return member_pod("u", cluster_of(applied), AgentStatus(image="i"))
+
+
 CONNECTION = Connection(endpoints=("https://old:2379",), tls_folder="/tls")
 COPY = CopyTask(source=CONNECTION, source_cluster_id="1", fence_id=1, backup_name="b", uid="u", namespace="n", name="m")
 VERIFY = VerifyTask(
@@ -103,6 +118,9 @@ OTHER_HELPERS: dict[str, Builder] = {
     "relay": lambda applied: relay_pod(applied, LOCATION, image="i", directory_id="d"),
     "migration copy": lambda applied: migration_pod(applied, COPY),
     "migration verify": lambda applied: migration_pod(applied, VERIFY),
+    "key restore": key_restore_pod,
+    "usage": usage_pod,
+    "backup usage": lambda applied: backup_pod("u", backup(), cluster_of(applied), AgentStatus(image="i"), None)[0],
     "upload": lambda applied: upload_pod(
         cluster_of(applied), Upload(name="u", cluster_name="a", size=1, sha256="0"), AgentStatus(image="i")
     ),

@@ -268,7 +268,10 @@ class User:
     def schedule(self, cluster: str, keep_last: int, *, encrypted: bool = False, **fields: Any) -> None:
         name = f"{cluster}-auto"
         spec = {"schedule": f"*/{SCHEDULE_MINUTES} * * * *", "retention": {"keepLast": keep_last}}
-        self.create("EtcdBackupSchedule", name, {**_backup_spec(name, encrypted=encrypted), **spec, **fields})
+        backup = _backup_spec(name, encrypted=encrypted)
+        if encrypted and fields.get("verify") == "Restore":  # The CRD requires the private key for a test restore.
+            backup["encryption"]["identityRef"] = {"name": cluster + IDENTITY_SUFFIX}
+        self.create("EtcdBackupSchedule", name, {**backup, **spec, **fields})
 
     def restore(self, name: str, source: Manifest, kind: str = "EtcdRestore", **fields: Any) -> None:
         """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""
