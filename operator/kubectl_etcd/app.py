@@ -105,8 +105,8 @@ def usage(
 ) -> None:
     """Show what takes the space in the database, and how to free it.
 
-    A temporary pod reads a snapshot, so no quorum and no free quota are required. No value of a key is printed. With
-    --from or --from-file, NAME is optional and provides only the quota.
+    A temporary pod reads a snapshot from one member that responds. That needs no free quota. No value of a key is
+    printed. With --from or --from-file, NAME is optional and provides only the quota.
     """
     from kubectl_etcd.commands.usage import show_usage
 

@@ -50,7 +50,7 @@ def restore_to_target(
     elif base:
         spec["from"] = {"backupRef": {"name": base}}
     else:
-        schedule = find_schedule(kubectl, name, schedule_name)
+        schedule = find_schedule(kubectl, name, schedule_name, "--schedule")
         windows = schedule.status.recovery_windows or ()
         check_target(target, windows, datetime.now(UTC), may_be_longer=True)
         spec["from"] = {"scheduleRef": {"name": schedule.metadata.name}}
@@ -68,8 +68,8 @@ def restore_to_target(
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 
-def find_schedule(kubectl: Kubectl, cluster: str, name: str | None) -> EtcdBackupSchedule:
+def find_schedule(kubectl: Kubectl, cluster: str, name: str | None, flag: str) -> EtcdBackupSchedule:
     """Return the named schedule, or else the only one that has recorded the cluster. Raises `CommandError`."""
     if name:
         return objects.get(kubectl, EtcdBackupSchedule, name)
-    return choose_schedule(objects.list_for(kubectl, EtcdBackupSchedule, cluster), cluster)
+    return choose_schedule(objects.list_for(kubectl, EtcdBackupSchedule, cluster), cluster, flag)

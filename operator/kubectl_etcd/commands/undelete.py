@@ -94,7 +94,7 @@ def _find_source(
 ) -> tuple[Manifest, Encryption | None]:
     """Return the spec fields that select the data, and its encryption. `source` names a backup or a schedule."""
     if target:
-        schedule = find_schedule(kubectl, cluster, source)
+        schedule = find_schedule(kubectl, cluster, source, "--from")
         check_target(target, schedule.status.recovery_windows or (), datetime.now(UTC), may_be_longer=True)
         reference = {"scheduleRef": {"name": schedule.metadata.name}}
         return {"from": reference, "recoveryTarget": as_json(target)}, schedule.spec.encryption

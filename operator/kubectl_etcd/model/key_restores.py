@@ -50,7 +50,7 @@ def key_restore_consequences(restore: EtcdKeyRestore) -> list[str]:
         ]
     overwrites, deletions = sum(item.overwrite for item in counts), sum(item.delete for item in counts)
     return [
-        f"All writes under {restore.spec.keys.prefix} since the backup are lost.",
+        f"All writes under {restore.spec.keys.prefix} since the backup are lost, except keys that have a lease.",
         f"{creations} keys are created, {overwrites} are overwritten, and {deletions} are deleted.",
         "The current data is backed up first. Keep the clients of the prefix stopped until the restore has completed.",
     ]

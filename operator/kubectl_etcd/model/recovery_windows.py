@@ -43,17 +43,18 @@ def parse_target(text: str, now: datetime, flag: str = "--to") -> RecoveryTarget
     return RecoveryTarget(time=time.astimezone(now.tzinfo).replace(microsecond=0))
 
 
-def choose_schedule(schedules: Sequence[EtcdBackupSchedule], cluster: str) -> EtcdBackupSchedule:
-    """Return the only schedule that has recorded something. Raises `CommandError`."""
+def choose_schedule(schedules: Sequence[EtcdBackupSchedule], cluster: str, flag: str) -> EtcdBackupSchedule:
+    """Return the only schedule that has recorded something. Raises `CommandError`. `flag` selects a schedule."""
     recorded = [schedule for schedule in schedules if schedule.status.recovery_windows]
     if not recorded:
         raise CommandError(
             f"No schedule of EtcdCluster {cluster} has a recovery window. Recording requires spec.continuous.enabled. "
-            "If the schedule was deleted, pass --store."
+            "To restore a backup instead, pass --from and no time. "
+            "If the schedule was deleted, run kubectl etcd restore with --store."
         )
     if len(recorded) > 1:
         names = ", ".join(schedule.metadata.name for schedule in recorded)
-        raise CommandError(f"The schedules {names} have recovery windows. Choose one with --schedule.")
+        raise CommandError(f"The schedules {names} have recovery windows. Choose one with {flag}.")
     return recorded[0]
 
 
@@ -77,7 +78,7 @@ def check_target(
     nearest = " or ".join(f"--to {timestamp(point)}" for point in (earlier, later) if point)
     advice = f"The nearest recoverable time is {nearest}." if nearest else "There is no recovery window."
     if may_be_longer and not earlier:
-        advice += " If the store has earlier backups without an EtcdBackup, pass --store."
+        advice += " If the store has earlier backups without an EtcdBackup, run kubectl etcd restore with --store."
     raise CommandError(f"{timestamp(time)} cannot be recovered. {advice}")
 
 

@@ -3,6 +3,7 @@
 import shlex
 from dataclasses import dataclass
 
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.keyspace.usage import Group, Usage
 
@@ -25,8 +26,9 @@ def choose_remedies(usage: Usage, cluster: str, quota_bytes: int | None) -> list
 
     The result is empty only if the database is known to be well below its quota.
     """
-    if quota_bytes and usage.size_bytes < _COMFORTABLE_FRACTION * quota_bytes:
-        return []
+    if usage.size_bytes < _COMFORTABLE_FRACTION * (quota_bytes or EtcdClusterSpec().options.quota_backend_bytes.bytes):
+        text = "The quota is unknown, and the default one has enough room. To use that of a cluster, pass its name."
+        return [] if quota_bytes else [Remedy(text)]
     stored_bytes = max(usage.current_bytes + usage.history_bytes, 1)
     # The overhead grows with the entries, so it is divided between them.
     scale = (usage.size_bytes - usage.free_bytes) / stored_bytes

@@ -18,9 +18,9 @@ _MAX_GROUPS, _MAX_KEYS = 8, 5
 
 def usage_view(title: str, usage: Usage, quota_bytes: int | None) -> Lines:
     """Return the parts of the database and its largest groups and keys. `quota_bytes` is None if it is unknown."""
-    summary = f"{title}: {Quantity.from_bytes(usage.size_bytes)}, {usage.keys:,} keys"
+    summary = f"{title}: {_size(usage.size_bytes)}, {usage.keys:,} keys"
     if quota_bytes:
-        summary += f", {usage.size_bytes / quota_bytes:.0%} of the quota of {Quantity.from_bytes(quota_bytes)}"
+        summary += f", {usage.size_bytes / quota_bytes:.0%} of the quota of {_size(quota_bytes)}"
     lines: list[RenderableType] = [Text(summary, "bold")]
     if usage.groups:
         largest = usage.groups[0]
@@ -59,9 +59,7 @@ def _parts(usage: Usage, quota_bytes: int | None) -> RenderableType:
         "Overhead": usage.overhead_bytes,
         "Free pages": usage.free_bytes,
     }
-    rows = (
-        [name, Quantity.from_bytes(size), f"{size / whole:.0%}", _bar(size, 0, whole)] for name, size in parts.items()
-    )
+    rows = ([name, _size(size), f"{size / whole:.0%}", _bar(size, 0, whole)] for name, size in parts.items())
     return table(["PART", "SIZE", "OF QUOTA" if quota_bytes else "SHARE", ""], rows)
 
 
@@ -77,8 +75,8 @@ def _groups(title: str, groups: Sequence[Group], usage: Usage, *, has_tenants: b
         [
             name(group),
             f"{group.keys:,}",
-            Quantity.from_bytes(group.current_bytes),
-            Quantity.from_bytes(group.history_bytes),
+            _size(group.current_bytes),
+            _size(group.history_bytes),
             _bar(group.current_bytes, group.history_bytes, whole),
         ]
         for group in groups[:_MAX_GROUPS]
@@ -88,10 +86,15 @@ def _groups(title: str, groups: Sequence[Group], usage: Usage, *, has_tenants: b
 
 def _keys(title: str, keys: Sequence[KeyUsage]) -> RenderableType | None:
     rows = [
-        [key.key, f"{key.writes:,}", Quantity.from_bytes(key.current_bytes), Quantity.from_bytes(key.history_bytes)]
-        for key in keys[:_MAX_KEYS]
+        [key.key, f"{key.writes:,}", _size(key.current_bytes), _size(key.history_bytes)] for key in keys[:_MAX_KEYS]
     ]
     return table([title, "WRITES", "CURRENT", "HISTORY"], rows) if rows else None
+
+
+def _size(size_bytes: int) -> str:
+    """A small quantity has no suffix, and would look like a count."""
+    text = str(Quantity.from_bytes(size_bytes))
+    return f"{text}B" if text.isdecimal() else text
 
 
 def _bar(solid_bytes: int, shaded_bytes: int, whole_bytes: int) -> Text:

@@ -139,7 +139,8 @@ class KeyRestore:
             if not changes.writes:
                 raise RefusedError(
                     f"There is nothing to restore: all {len(changes.skipped)} selected keys of the backup are skipped. "
-                    "If objects are missing, choose a backup or a time from before their deletion."
+                    "Keys with a lease are never restored. If other keys are missing, choose a backup or a time from "
+                    "before their deletion."
                 )
             await self._prepare(comparison, changes)
             if self._task.replaces:

@@ -56,7 +56,7 @@ async def _print_progress(progress: Progress) -> None:
 
 
 async def _download_from_member(task: UsageTask, path: Path, progress: Progress) -> str:
-    """A member sends a snapshot without a quorum, and during an alarm."""
+    """A member sends a snapshot during an alarm, and without a quorum if it has had a leader since it started."""
     tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
     endpoints = {name: Endpoint(address=address, tls=tls) for name, address in task.endpoints.items()}
     async with EtcdClient() as client:
@@ -64,7 +64,8 @@ async def _download_from_member(task: UsageTask, path: Path, progress: Progress)
     name = choose_member(answers, cluster_id=task.cluster_id)
     if name is None:
         reasons = describe_ineligible_members(answers, cluster_id=task.cluster_id)
-        raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons}")
+        advice = "To measure a backup instead, pass --from."
+        raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons} {advice}")
     report = answers[name].status
     assert report is not None
     check_node_space(path.parent, report.db_size, copies=1)

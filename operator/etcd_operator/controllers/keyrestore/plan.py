@@ -53,11 +53,20 @@ def _fail(observed: Observation, reason: str, cause: str) -> KeyRestorePlan:
     if current_phase(observed) == "Restoring":
         outcome = "Some keys may have been written. To continue, create another EtcdKeyRestore."
         if observed.restore.spec.mode == "Replace":
-            outcome += (
-                " Keep the clients of the prefix stopped until then, because it can have old and new keys."
-                f" EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
-            )
+            outcome += " Keep the clients of the prefix stopped until then, because it can have old and new keys."
+            outcome += f" {_describe_previous_keys(observed)}"
     return KeyRestorePlan(phase="Failed", problem=Problem(reason=reason, message=sentences(cause, outcome)))
+
+
+def _has_safety_snapshot(observed: Observation) -> bool:
+    return observed.snapshot is not None and not observed.snapshot.metadata.deletion_timestamp
+
+
+def _describe_previous_keys(observed: Observation) -> str:
+    name = snapshot_name(observed.restore)
+    if _has_safety_snapshot(observed):
+        return f"EtcdBackup {name} has the previous keys."
+    return f"Unless its deletionPolicy was Delete, the store still has the previous keys in backup {name}."
 
 
 def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
@@ -83,8 +92,8 @@ def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan
     message = f"Restored {result.keys} keys."
     if observed.restore.spec.mode == "Replace":
         message = (
-            f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup. You can start their "
-            f"clients. EtcdBackup {snapshot_name(observed.restore)} has the previous keys."
+            f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "
+            f"lease. You can start their clients. {_describe_previous_keys(observed)}"
         )
     if result.recreated:
         message += " status.result.recreated lists the objects that another client created first."
@@ -180,7 +189,7 @@ def _ensure_safety_snapshot(observed: Observation) -> KeyRestorePlan | None:
         return None
     assert restore.status.source is not None
     assert restore.status.preview is not None
-    if current_phase(observed) == "Restoring" and (snapshot is None or snapshot.metadata.deletion_timestamp):
+    if current_phase(observed) == "Restoring" and not _has_safety_snapshot(observed):
         # A new snapshot would lack the keys that are already replaced.
         return _fail(observed, RestoreReason.SNAPSHOT_FAILED, "The safety snapshot was deleted.")
     message = f"Backing up the current data to EtcdBackup {name}."

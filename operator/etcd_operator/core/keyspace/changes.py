@@ -247,7 +247,11 @@ def _allocations(comparison: Comparison, key: bytes, facts: KeyFacts) -> Sequenc
 def plan_replace(comparison: Comparison, selection: Selection) -> Changes:
     """Plan to make a prefix equal to the backup. A key with a lease is left to expire, unless it is overwritten."""
     wanted = {key: facts for key, facts in comparison.selected.items() if not facts.has_lease}
-    changes = Changes(skipped=[key for key in comparison.selected if key not in wanted])
+    unwanted = {key: live for key, live in comparison.live.items() if selection.has_key(key) and key not in wanted}
+    to_delete = {key: live for key, live in unwanted.items() if not live.has_lease}
+    changes = Changes(skipped=[key for key in comparison.selected if key not in wanted and key not in to_delete])
+    if leased := [comparison.describe(key) for key in unwanted if key not in to_delete]:
+        changes.conflicts.append(f"These keys remain until their lease expires: {list_names(leased, limit=1)}.")
     for key, facts in wanted.items():
         live = comparison.live.get(key)
         if live is None:
@@ -259,9 +263,8 @@ def plan_replace(comparison: Comparison, selection: Selection) -> Changes:
             changes.skipped.append(key)
         if facts.is_terminating and comparison.resource_of(key) in (NAMESPACES, CRDS):
             changes.conflicts.append(f"In the backup, {comparison.describe(key)} is already being deleted.")
-    for key, live in comparison.live.items():
-        if selection.has_key(key) and key not in wanted and not live.has_lease:
-            changes.writes.append(Change(key=key, action="delete", size_bytes=len(key), mod_revision=live.mod_revision))
+    for key, live in to_delete.items():
+        changes.writes.append(Change(key=key, action="delete", size_bytes=len(key), mod_revision=live.mod_revision))
     return changes
 
 

@@ -182,6 +182,17 @@ def test_replace_needs_its_safety_snapshot(world: Simulation) -> None:
     assert keys(world) == later
 
 
+def test_status_does_not_point_to_a_deleted_safety_snapshot(world: Simulation) -> None:
+    preview(world, mode="Replace")
+    world.user.confirm_key_restore(NAME)
+    world.run_until(lambda: world.phase(*RESTORE) == "Restoring")
+    snapshot = world.status(*RESTORE)["safetySnapshot"]
+    world.user.delete("EtcdBackup", snapshot)
+    world.settle()
+    assert f"the store still has the previous keys in backup {snapshot}" in world.status(*RESTORE)["message"]
+    assert any(backup.manifest.name == snapshot for backup in world.bucket.backups.values())
+
+
 @pytest.mark.parametrize(("prefix", "mode", "text"), [("/ap", "Missing", "no keys"), ("/", "Replace", "one tenant")])
 def test_wrong_prefix_is_refused(world: Simulation, prefix: str, mode: str, text: str) -> None:
     preview(world, prefix=prefix, mode=mode)

@@ -2,12 +2,13 @@
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from etcd_operator.core.etcd.model import KeyValue
-from etcd_operator.core.keyspace.changes import Changes, Comparison, KeyFacts, plan_missing
+from etcd_operator.core.keyspace.changes import Changes, Comparison, KeyFacts, plan_missing, plan_replace
 from etcd_operator.core.keyspace.selection import RefusedError, Selection, select_keys
 from etcd_operator.core.keyspace.transactions import TransactionLimits, build_transactions
 
@@ -125,6 +126,20 @@ def test_backup_from_during_the_deletion_names_its_start() -> None:
     }
     with pytest.raises(RefusedError, match="pods shop/web at 2026-01-01T00:00:05Z"):
         plan_missing(compare(SHOP, {}, backup))
+
+
+def test_replace_counts_each_key_once_and_names_the_leased_keys_that_remain() -> None:
+    selection = Selection(prefix="/registry/locks")
+    comparison = compare(selection, {"locks/old": b"permanent", "locks/new": b"held"}, {"locks/old": b"held"})
+    old, new = b"/registry/locks/old", b"/registry/locks/new"
+    comparison = replace(
+        comparison,
+        selected={old: replace(comparison.selected[old], has_lease=True)},
+        live={**comparison.live, new: replace(comparison.live[new], has_lease=True)},
+    )
+    changes = plan_replace(comparison, selection)
+    assert ([(change.key, change.action) for change in changes.writes], changes.skipped) == ([(old, "delete")], [])
+    assert changes.conflicts == ["These keys remain until their lease expires: /registry/locks/new."]
 
 
 def transactions(max_operations: int) -> list[list[str]]:

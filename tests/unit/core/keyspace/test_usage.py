@@ -67,6 +67,11 @@ def test_free_pages_need_only_a_defragmentation() -> None:
     assert [remedy.command for remedy in choose_remedies(usage, "a", usage.size_bytes)] == ["etcd defrag a"]
 
 
+def test_small_database_with_an_unknown_quota_gets_no_remedy() -> None:
+    (remedy,) = choose_remedies(measure([(b"/app/a", VALUE)] * 3), "NAME", None)
+    assert "quota is unknown" in remedy.text
+
+
 def test_full_database_without_a_main_cause_has_remedies() -> None:
     writes = [(b"/%d/a" % (number % 45), VALUE) for number in range(73)]
     usage = measure(writes, free_pages=78)
