@@ -80,7 +80,7 @@ def test_write_gap_includes_the_time_after_the_restore_has_completed(monkeypatch
 
 
 def test_cluster_and_backup_manifests_are_valid() -> None:
-    assert EtcdClusterSpec.model_validate(backup._manifest(1024)["spec"]).proxy.enabled
+    assert EtcdClusterSpec.model_validate(backup.large_cluster(1024)["spec"]).proxy.enabled
     cluster = ScriptedCluster("Running", "Completed")
     backup._time_backup(cluster, STORE)
     assert EtcdBackupSpec.model_validate(cluster.applied_spec).verify == "None"
