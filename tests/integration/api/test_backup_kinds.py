@@ -164,7 +164,7 @@ def test_schedule_defaults_retain_all_backups(kubectl: Kubectl) -> None:
         (schedule(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "backups of the previous cluster"),
         (restore(), {"timeout": "1h"}, "spec.timeout", "is immutable"),
         (restore(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "delete this EtcdRestore and create another"),
-        (restore(), {"from": {"location": {"name": "b"}}}, "spec.from", "delete this EtcdRestore and create another"),
+        (restore(), {"from": {"location": {"name": "b"}}}, "spec.from", "delete this object and create another"),
         (restore(), {"clusterRef": None, "newCluster": {"name": "b"}}, "spec", "delete this EtcdRestore and create"),
         (restore(newCluster={"name": "b"}), {"newCluster": {"name": "c"}}, "spec.newCluster.name", "is immutable"),
     ],
