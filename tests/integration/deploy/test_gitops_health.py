@@ -168,7 +168,7 @@ def test_key_restore(world: Simulation, health: Health) -> None:
 
     world.user.restore_keys("a-expired", source, timeout="1m")
     world.run_until(lambda: world.phase(kind, "a-expired") == "Failed")
-    assert health(kind, "a-expired") == DEGRADED
+    assert health(kind, "a-expired") == FAILED
 
 
 def test_binding(world: Simulation, health: Health) -> None:
