@@ -136,8 +136,9 @@ def read_catalog(
             terminal.note(f"Read {position} backups.")
             reported.add(position)
 
-    result, log = run_agent(kubectl, pod, task.build_policy({}), show_position, outcome="The store was not read")
-    backups, count = parse_listing(log), result["count"]
+    policy = task.build_policy({})
+    count, log = run_agent(kubectl, pod, policy, show_position, field="count", outcome="The store was not read")
+    backups = parse_listing(log)
     if len(backups) != count:
         raise CommandError(f"The pod's log has only {len(backups)} of {count} backups. The kubelet has rotated it.")
     return Catalog(backups, parse_windows(log), parse_damaged_segments(log))

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from typing import Any
 
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
@@ -45,10 +46,11 @@ def run_agent(
     policy: Manifest | None,
     on_last_line: Callable[[str], None],
     *,
+    field: str,
     outcome: str,
     advice: str = "",
-) -> tuple[Manifest, str]:
-    """Run a pod whose `STORE_CONTAINER` is the agent, and return its result and its log. Raises `CommandError`.
+) -> tuple[Any, str]:
+    """Run a pod whose `STORE_CONTAINER` is the agent. Return `field` of its result, and its log. Raises `CommandError`.
 
     Args:
         policy: The pod's NetworkPolicy.
@@ -69,9 +71,9 @@ def run_agent(
             with suppress(KubectlError):
                 on_last_line(kubectl.run(*read_log, "--tail=1"))
             time.sleep(changes.POLL_SECONDS)
-        if not status.result:
+        if field not in status.result:
             raise CommandError(f"Pod {name} reported no result. Check that its image has the version of this plugin.")
-        return status.result, kubectl.run(*read_log)
+        return status.result[field], kubectl.run(*read_log)
 
 
 def _of_plugin(manifest: Manifest) -> Manifest:

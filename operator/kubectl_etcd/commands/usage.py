@@ -84,8 +84,8 @@ def _measure_member(kubectl: Kubectl, cluster: EtcdCluster) -> tuple[str, Usage]
     if is_hibernated(cluster):
         changes.check_active(kubectl, cluster)
     pod = member_pod(_pod_name(), cluster, cluster.status.agent or find_agent(kubectl))
-    result, usage = _run(kubectl, pod, None)
-    return f"Member {result['member']}", usage
+    member, usage = _run(kubectl, pod, None)
+    return f"Member {member}", usage
 
 
 def _measure_backup(
@@ -102,7 +102,8 @@ def _pod_name() -> str:
     return f"etcd-usage-{secrets.token_hex(3)}"
 
 
-def _run(kubectl: Kubectl, pod: Manifest, policy: Manifest | None) -> tuple[Manifest, Usage]:
+def _run(kubectl: Kubectl, pod: Manifest, policy: Manifest | None) -> tuple[str, Usage]:
+    """Return the name of the member that the pod read, or "" for a backup, and the report."""
     terminal.note(f"Reading a snapshot in the temporary Pod {pod['metadata']['name']}.")
     with terminal.progress_bar() as update:
 
@@ -111,8 +112,10 @@ def _run(kubectl: Kubectl, pod: Manifest, policy: Manifest | None) -> tuple[Mani
                 case [_, done, total] if done.isdecimal() and total.isdecimal() and int(total):
                     update(int(done), int(total))
 
-        result, log = run_agent(kubectl, pod, policy, show_progress, outcome="Nothing was measured", advice=_POD_ADVICE)
+        member, log = run_agent(
+            kubectl, pod, policy, show_progress, field="member", outcome="Nothing was measured", advice=_POD_ADVICE
+        )
     for line in log.split("\n"):
         if line.startswith(USAGE_LINE_PREFIX):
-            return result, Usage.model_validate_json(line.removeprefix(USAGE_LINE_PREFIX))
+            return member, Usage.model_validate_json(line.removeprefix(USAGE_LINE_PREFIX))
     raise CommandError("The pod's log has no report. The kubelet may have rotated it. Run the command again.")
