@@ -73,6 +73,12 @@ def test_stored_backups_are_listed_and_verified(plugin: Plugin, kubectl: Kubectl
     assert kubectl.ok("get", "pods,networkpolicies", "-o", "name") == ""
 
 
+def test_agent_of_another_version_is_named(plugin: Plugin, store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("STATUS_PROGRAM", STATUS_PROGRAM.replace(".read()", ".read().replace('count', 'total')"))
+    result = plugin.try_run("backups", "--store", store)
+    assert (result.returncode, "has the version of this plugin" in result.stderr) == (1, True)
+
+
 def test_restore_names_the_backup_that_the_user_confirmed(plugin: Plugin, store: Path) -> None:
     result = plugin.try_run("restore", "a", "--store", store, "--latest", "--yes", "-o", "json")
     assert "All data is replaced with backup friday" in result.stderr

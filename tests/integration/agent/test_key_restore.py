@@ -13,6 +13,7 @@ import pytest
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.keyspace import restore, usage
+from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, TASK_VARIABLE, Succeeded
 from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
 from etcd_operator.core.keyspace.selection import Selection
@@ -110,6 +111,37 @@ async def test_key_that_was_deleted_after_the_preview_does_not_return(lab: Lab) 
     preview = await pod.run()
     await lab.delete(b"/app/b")
     assert "out of date" in (await pod.run(preview))["refusal"]
+    assert await values(lab) == {}
+
+
+@pytest.mark.parametrize(
+    ("change", "text"),
+    [({"uid": "other"}, "out of date"), ({"cluster_id": "1"}, "created again"), ({"sha256": "0" * 64}, "digest")],
+)
+async def test_preview_confirms_no_other_restore_cluster_or_backup(lab: Lab, change: dict[str, Any], text: str) -> None:
+    await lab.put(b"/app/a")
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+    await lab.delete(b"/app")
+    preview = await pod.run()
+    other = Pod(lab, replace(pod.task, **change))
+    assert text in (await other.run(preview))["refusal"]
+    assert await values(lab) == {}
+
+
+async def test_backup_of_inconsistent_data_is_refused(lab: Lab) -> None:
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+    manifest = await lab.back_up()
+    assert restore.describe_unusable_backup(pod.task, manifest) == ""
+    assert "inconsistent" in restore.describe_unusable_backup(pod.task, replace(manifest, corrupt=True))
+
+
+async def test_no_key_is_written_during_an_alarm(lab: Lab) -> None:
+    await lab.put(b"/app/a")
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+    await lab.delete(b"/app")
+    preview = await pod.run()
+    await lab.etcd.client.raise_alarm(lab.etcd.endpoint("m0"), Alarm(member_id=1, kind=AlarmKind.NOSPACE))
+    assert "NOSPACE alarm" in (await pod.run(preview))["refusal"]
     assert await values(lab) == {}
 
 
