@@ -202,7 +202,7 @@ async def test_real_controllers_follow_the_cluster(shards: Shards) -> None:
         after = [(await shards.read(kind))["metadata"]["resourceVersion"] for kind in OWN_KINDS]
         return before == after and a.logged("status.updated") == writes
 
-    for sample in ("etcdbackupschedule", "etcdrestore", "apiserverbinding-hosted", "etcdmigration"):
+    for sample in ("etcdbackupschedule", "etcdrestore", "etcdkeyrestore", "apiserverbinding-hosted", "etcdmigration"):
         await shards.create(sample)
     real: dict[str, Any] = {"module": "integration.real_operator", "CLUSTER_DOMAIN": "cluster.local"}
     real |= {"AGENT_IMAGE": "operator:1", "LEASE_DURATION_SECONDS": "10"}
