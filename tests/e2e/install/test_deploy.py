@@ -16,10 +16,11 @@ pytestmark = pytest.mark.slow
 def rbac_denials(cluster: kube.Cluster, namespace: str = OPERATOR) -> list[str]:
     """Return the operator log lines that report a missing RBAC permission.
 
-    This matches RBAC's wording, because a write to a terminating namespace is also Forbidden but is harmless.
+    This matches RBAC's wording, because a write to a terminating namespace is also Forbidden but is harmless. It also
+    matches the user, because a status can quote a request that the node authorizer denied to a kubelet.
     """
     logs = cluster.kubectl("logs", "-n", namespace, "-l", OPERATOR_PODS, "--tail=-1", "--prefix")
-    return [line for line in logs.splitlines() if re.search(r"cannot [a-z]+ resource", line)]
+    return [line for line in logs.splitlines() if re.search(r"system:serviceaccount:\S+ cannot [a-z]+ resource", line)]
 
 
 def test_create_and_delete_cause_no_rbac_denials(etcd: Etcd) -> None:
@@ -81,7 +82,9 @@ def test_operator_serves_each_namespace_that_grants_access(installed: kube.Clust
             bool, "services", operator_namespace, "resting", timeout=60, what="the deleted Service is recreated"
         )
         Etcd(cluster=installed, namespace=open_, name="further").create(members=1)
-        assert all(f'in the namespace \\"{closed}\\"' in line for line in rbac_denials(installed, operator_namespace))
+        denials = rbac_denials(installed, operator_namespace)
+        assert denials
+        assert all(f'in the namespace \\"{closed}\\"' in line for line in denials)
         late = Etcd(cluster=installed, namespace=closed, name="late")
         late.apply(members=1)
         grant_access(installed, operator_namespace, closed)
