@@ -336,7 +336,7 @@ def parse(argv: Sequence[str]) -> Options:
 
     variables = {}
     stop_at = None if flags.minutes is None else time.time() + flags.minutes * 60
-    if "all" in selectors:
+    if selectors & {"all", "platforms"}:
         variables["MODEL_PROFILE"] = os.environ.get("MODEL_PROFILE", "full")
     if "soak" in selectors:
         if len(selectors) > 1:

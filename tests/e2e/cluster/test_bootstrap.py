@@ -82,7 +82,15 @@ STAGES_BY_FAULT = {
 }
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize(
+    "fault",
+    [
+        pytest.param("pods killed", marks=pytest.mark.platform),
+        "processes killed",
+        pytest.param("objects and status deleted", marks=pytest.mark.platform),
+        "everything at once",
+    ],
+)
 def test_interrupted_bootstrap_ends_in_healthy_cluster(
     cluster: Cluster, namespace: str, local: LocalCluster, fault: str
 ) -> None:

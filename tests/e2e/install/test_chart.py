@@ -101,6 +101,7 @@ def test_release_lifecycle_does_not_disturb_etcd(
     assert_helper_pods_get_pull_secrets(etcd)
 
 
+@pytest.mark.platform
 def test_cluster_moves_to_a_shard_and_back(
     helm: Helm, cluster: kube.Cluster, namespace: str, operator_image: str
 ) -> None:
