@@ -1,6 +1,7 @@
 """Runs `kubectl etcd undelete` against a real API server. The test writes the status in place of the operator."""
 
 import json
+import os
 import pty
 import subprocess
 
@@ -35,8 +36,8 @@ def undelete(plugin: Plugin, kubectl: Kubectl, *flags: str, answer: str, **statu
     command = plugin.command("undelete", "a", "--kube-namespace=shop", "--from=old", "--name=k", "--no-wait", *flags)
     keyboard, terminal = pty.openpty()
     with (
-        open(keyboard, "w") as typed,
-        open(terminal) as stdin,
+        os.fdopen(keyboard, "w") as typed,
+        os.fdopen(terminal) as stdin,
         subprocess.Popen(
             command, env=plugin.environment, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         ) as process,
