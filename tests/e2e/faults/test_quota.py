@@ -28,7 +28,10 @@ def exhaust_quota(etcd: Etcd, *, keys: int) -> int:
 
 
 async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
-    """Write until etcd has no space. Return the last revision, or 0 if the first write fails."""
+    """Write until etcd has no space. Return the last revision, or 0 if the first write fails.
+
+    A timeout also ends the writing. Raft drops a proposal while the leadership moves for a defragmentation.
+    """
     revision, number = 0, 0
     while True:
         try:
@@ -36,7 +39,7 @@ async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
                 endpoint, f"/registry/configmaps/shop/big-{number % keys}".encode(), bytes(2**16)
             )
         except EtcdError as error:
-            if error.kind != ErrorKind.NO_SPACE:
+            if error.kind not in (ErrorKind.NO_SPACE, ErrorKind.TIMEOUT, ErrorKind.NO_LEADER):
                 raise
             return revision
         number += 1
