@@ -70,6 +70,18 @@ def running(plugin: Plugin, *arguments: str) -> Iterator[IO[str]]:
             process.terminate()
 
 
+@contextmanager
+def terminal_with(answer: str) -> Iterator[int]:
+    """Yield the file descriptor of a terminal on which the user has typed one line."""
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, f"{answer}\n".encode())
+        yield terminal
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+
+
 def test_errors_are_one_line(plugin: Plugin, tmp_path: Path) -> None:
     assert_one_line_error(plugin.try_run("status", "b"), f"b was not found in namespace {plugin.namespace}")
     assert_one_line_error(plugin.try_run("pause", "a", "--as", "nobody"), 'User "nobody" cannot get')
@@ -191,16 +203,11 @@ def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl)
 
 @pytest.mark.slow
 def test_confirmation_requires_the_name(plugin: Plugin, kubectl: Kubectl) -> None:
-    keyboard, terminal = pty.openpty()
-    try:
-        for answer in ("y", "a"):
-            os.write(keyboard, f"{answer}\n".encode())
+    for answer in ("y", "a"):
+        with terminal_with(answer) as stdin:
             command = plugin.command("rotate-ca", "a", "--ca", "peer")
-            subprocess.run(command, env=plugin.environment, stdin=terminal, timeout=120, check=False)
-            assert (ROTATE_PEER in stored(kubectl)) == (answer == "a")
-    finally:
-        os.close(keyboard)
-        os.close(terminal)
+            subprocess.run(command, env=plugin.environment, stdin=stdin, timeout=120, check=False)
+        assert (ROTATE_PEER in stored(kubectl)) == (answer == "a")
 
 
 @pytest.mark.slow

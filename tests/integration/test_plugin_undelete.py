@@ -1,8 +1,6 @@
 """Runs `kubectl etcd undelete` against a real API server. The test writes the status in place of the operator."""
 
 import json
-import os
-import pty
 import subprocess
 
 import pytest
@@ -11,7 +9,7 @@ from devtools.plugin import Plugin
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from integration.kubectl import Kubectl
-from integration.test_plugin import kubectl, plugin, set_status
+from integration.test_plugin import kubectl, plugin, set_status, terminal_with
 from support.restores import SOURCE
 
 __all__ = ["kubectl", "plugin"]
@@ -34,16 +32,13 @@ def backup(plugin: Plugin, kubectl: Kubectl) -> None:
 def undelete(plugin: Plugin, kubectl: Kubectl, *flags: str, answer: str, **status: str) -> tuple[int, str]:
     """Type `answer` on a terminal, and return the exit code and the output."""
     command = plugin.command("undelete", "a", "--kube-namespace=shop", "--from=old", "--name=k", "--no-wait", *flags)
-    keyboard, terminal = pty.openpty()
     with (
-        os.fdopen(keyboard, "w") as typed,
-        os.fdopen(terminal) as stdin,
+        terminal_with(answer) as stdin,
         subprocess.Popen(
             command, env=plugin.environment, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         ) as process,
     ):
         try:
-            print(answer, file=typed, flush=True)
             kubectl.ok("wait", "etcdkeyrestore/k", "--for=create", "--timeout=30s")
             fields = {"observedGeneration": 1, "source": as_json(SOURCE), "preview": PREVIEW}
             set_status(kubectl, "etcdkeyrestore/k", {"phase": "AwaitingConfirmation", **fields, **status})

@@ -80,16 +80,12 @@ STAGES_BY_FAULT = {
     "objects and status deleted": ("files-made", "pods-wanted", "all-pods-run", "recorded"),
     "everything at once": ("first-pod-runs", "all-pods-run", "recorded"),
 }
+#: "everything at once" includes these.
+PLATFORM_FAULTS = ("pods killed", "objects and status deleted")
 
 
 @pytest.mark.parametrize(
-    "fault",
-    [
-        pytest.param("pods killed", marks=pytest.mark.platform),
-        "processes killed",
-        pytest.param("objects and status deleted", marks=pytest.mark.platform),
-        "everything at once",
-    ],
+    "fault", [pytest.param(name, marks=pytest.mark.platform if name in PLATFORM_FAULTS else ()) for name in FAULTS]
 )
 def test_interrupted_bootstrap_ends_in_healthy_cluster(
     cluster: Cluster, namespace: str, local: LocalCluster, fault: str
