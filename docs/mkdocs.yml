@@ -47,15 +47,13 @@ nav:
       - reference/compatibility.md
       - benchmarks.md
       - fleet-benchmark.md
-  - Concepts:
-      - concepts/quorum.md
-      - concepts/topology.md
-      - concepts/data-safety.md
-      - concepts/migration.md
-      - concepts/tls.md
-      - concepts/status.md
-      - concepts/scheduling.md
   - How-to guides:
+      - Common tasks:
+          - how-to/production-cluster.md
+          - how-to/bind-hosted.md
+          - how-to/schedule-backups.md
+          - how-to/restore.md
+          - how-to/upgrade-etcd.md
       - Install:
           - how-to/install.md
           - how-to/install-plugin.md
@@ -64,12 +62,10 @@ nav:
           - how-to/upgrade-operator.md
           - how-to/uninstall.md
       - Run a cluster:
-          - how-to/production-cluster.md
           - how-to/customize-pods.md
           - how-to/gitops.md
           - how-to/scale.md
           - how-to/change-configuration.md
-          - how-to/upgrade-etcd.md
           - how-to/downgrade-etcd.md
           - how-to/etcd-image.md
           - how-to/expand-storage.md
@@ -95,9 +91,7 @@ nav:
           - how-to/proxy-statistics.md
       - Backup and recovery:
           - how-to/back-up.md
-          - how-to/schedule-backups.md
           - how-to/encrypt-backups.md
-          - how-to/restore.md
           - how-to/point-in-time-recovery.md
           - how-to/undelete.md
           - how-to/roll-back.md
@@ -105,7 +99,6 @@ nav:
           - how-to/import-snapshot.md
           - how-to/recover-quorum.md
       - API servers:
-          - how-to/bind-hosted.md
           - how-to/external-etcd.md
           - how-to/bind-kubeadm.md
           - how-to/separate-events.md
@@ -124,6 +117,14 @@ nav:
       - troubleshooting/migration.md
       - troubleshooting/alerts.md
       - how-to/support-report.md
+  - Concepts:
+      - concepts/quorum.md
+      - concepts/topology.md
+      - concepts/data-safety.md
+      - concepts/migration.md
+      - concepts/tls.md
+      - concepts/status.md
+      - concepts/scheduling.md
   - Reference:
       - reference/glossary.md
       - API:
@@ -135,7 +136,6 @@ nav:
           - reference/etcdmigration.md
           - reference/apiserverbinding.md
           - reference/annotations.md
-          - reference/ignored-settings.md
           - reference/input-limits.md
       - Operator and tools:
           - reference/cli.md
@@ -147,32 +147,8 @@ nav:
           - reference/gates.md
           - reference/waits.md
           - reference/objects.md
-          - reference/ip-families.md
           - reference/pod-settings.md
           - reference/backups.md
           - reference/restores.md
           - reference/bindings.md
           - reference/access-control.md
-  - Design:
-      - decisions/index.md
-      - reference/etcd-behavior.md
-      - Decision records:
-          - decisions/reconciliation.md
-          - decisions/watch-cache.md
-          - decisions/sharding.md
-          - decisions/member-pods.md
-          - decisions/bootstrap.md
-          - decisions/membership.md
-          - decisions/healing.md
-          - decisions/maintenance.md
-          - decisions/rolling-restarts.md
-          - decisions/storage.md
-          - decisions/hibernation.md
-          - decisions/certificates.md
-          - decisions/client-access.md
-          - decisions/access-control.md
-          - decisions/quorum-recovery.md
-          - decisions/backups.md
-          - decisions/restores.md
-          - decisions/bindings.md
-          - decisions/migration.md

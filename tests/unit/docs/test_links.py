@@ -9,10 +9,10 @@ from devtools.project import ROOT
 from support.docs import PAGES, page_id
 
 
-@pytest.mark.parametrize("page", sorted(ROOT.glob("*.md")), ids=page_id)
+@pytest.mark.parametrize("page", sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]), ids=page_id)
 def test_linked_files_exist(page: Path) -> None:
     links = re.findall(r"\]\((?!\w+://)([^)#]+)", page.read_text())
-    assert [link for link in links if not (ROOT / link).exists()] == []
+    assert [link for link in links if not (page.parent / link).exists()] == []
 
 
 def test_mentioned_paths_exist() -> None:

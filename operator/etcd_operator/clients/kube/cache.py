@@ -2,7 +2,7 @@
 
 The cache can lag behind the API server, by a different amount for each kind. It holds all of the operator's watched
 custom resources. For other kinds, it holds only objects with the operator's managed-by label. An object may therefore
-exist although the cache does not return it. See docs/content/decisions/watch-cache.md for what callers may conclude.
+exist although the cache does not return it. See docs/design.md for what callers may conclude.
 
 Whatever the cache cannot answer is read from the API server: a kind without a working watch, and an object that
 exceeds a size limit. Objects are stored as compressed JSON, because parsed objects are many times larger.

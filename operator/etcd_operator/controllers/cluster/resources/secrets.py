@@ -35,7 +35,7 @@ from etcd_operator.core.kube.names import (
 Side = Literal["peer", "client"]
 
 #: The last minor version that checks a peer's address against the DNS names in its certificate. A wildcard fails that
-#: check, so the certificate must list every member (see docs/content/reference/etcd-behavior.md).
+#: check, so the certificate must list every member (see docs/etcd-behavior.md).
 LAST_MINOR_WITH_SAN_CHECK = (3, 5)
 
 
