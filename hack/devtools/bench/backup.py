@@ -144,7 +144,7 @@ async def write_objects(endpoints: list[Endpoint], mib: int) -> None:
             for number in numbers:
                 namespace = f"tenant-{number % 500}"
                 key = f"/registry/pods/{namespace}/worker-{number}"
-                await _put_with_retry(client, endpoint, key.encode(), _pod(namespace, number))
+                await _put_with_retry(client, endpoint, key.encode(), example_pod(namespace, number))
 
     await asyncio.gather(*(write(endpoints[index % len(endpoints)]) for index in range(CLIENTS)))
 
@@ -167,7 +167,7 @@ async def _put_with_retry(client: EtcdClient, endpoint: Endpoint, key: bytes, va
             return
 
 
-def _pod(namespace: str, number: int) -> bytes:
+def example_pod(namespace: str, number: int) -> bytes:
     """Return a pod of about OBJECT_BYTES. Pods share their structure, and have unique names and digests."""
     rng = random.Random(number)
     container = {

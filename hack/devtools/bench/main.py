@@ -21,6 +21,7 @@ from devtools import environment, kube
 from devtools.bench import backup as bench_backup
 from devtools.bench import defrag as bench_defrag
 from devtools.bench import faults as bench_faults
+from devtools.bench import large as bench_large
 from devtools.bench import lifecycle as bench_lifecycle
 from devtools.bench import migrate as bench_migrate
 from devtools.bench import pitr as bench_pitr
@@ -205,6 +206,13 @@ def run_backup(options: argparse.Namespace) -> None:
     print_report(report, options)
 
 
+def run_large(options: argparse.Namespace) -> None:
+    """Benchmark every operation whose cost grows with the data, on a database of production size."""
+    with bench_namespace(open_cluster(options)) as cluster:
+        report = asdict(bench_large.measure(cluster, gib=options.gib))
+    print_report(report, options)
+
+
 def run_pitr(options: argparse.Namespace) -> None:
     """Benchmark continuous backup and point-in-time recovery."""
     with bench_namespace(open_cluster(options)) as cluster:
@@ -378,6 +386,9 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     backup_parser = commands.add_parser("backup", parents=[common], help="measure backup and restore times")
     backup_parser.add_argument("--mib", type=int, default=1024, help="data size in MiB (default: %(default)s)")
     backup_parser.set_defaults(run=run_backup)
+    large_parser = commands.add_parser("large", parents=[common], help="measure all operations on a large database")
+    large_parser.add_argument("--gib", type=float, default=2.0, help="database size in GiB (default: %(default)g)")
+    large_parser.set_defaults(run=run_large)
     pitr_parser = commands.add_parser("pitr", parents=[common], help="measure continuous backup and its replay")
     pitr_parser.add_argument("--targets", type=at_least(1), default=20, help="revisions to compare (default: 20)")
     pitr_parser.set_defaults(run=run_pitr)
