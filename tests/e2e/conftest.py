@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from devtools import environment, kube, runner
+from devtools.hosted import HostedApiServer
 from devtools.migration.driver import Migration
 from devtools.migration.stacked import Guest
 from devtools.s3_server import BUCKET, S3Server
@@ -21,7 +22,6 @@ from devtools.timeouts import TimeoutFactor
 from e2e.framework.cluster import Etcd, fresh_namespace
 from e2e.framework.diagnostics import OperatorLogs
 from e2e.framework.exclusive import hold_run_lock
-from e2e.framework.hosted import HostedApiServer
 from e2e.framework.shared_cluster import SharedCluster
 from e2e.framework.volumes import VolumeProvisioner
 from localcluster.build import artifacts

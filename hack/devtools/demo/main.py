@@ -1,4 +1,4 @@
-"""`hack/demo`: installs the operator, creates a cluster, and demonstrates TLS access, validation and pod recovery.
+"""`hack/demo`: installs the operator, disrupts a new cluster, binds an API server to it, and undoes a deletion there.
 
 The demo runs the commands that it prints, and leaves everything running.
 """
@@ -7,51 +7,28 @@ import argparse
 import shlex
 import sys
 import time
-from dataclasses import dataclass
 
 import yaml
 
 from devtools import environment, feed, kube
 from devtools.demo import options as demo_options
+from devtools.demo.context import NAMESPACE, READY_TIMEOUT_SECONDS, DemoContext
+from devtools.demo.control_plane import bind_api_server, undo_deletion
 from devtools.demo.screen import MemberLine, Screen
-from devtools.plugin import PLUGIN_PATH, Plugin
+from devtools.plugin import PLUGIN_PATH
 from devtools.project import OPERATOR, SAMPLES
 from localcluster.build import artifacts
 from localcluster.host import host_changes
 from localcluster.progress import Progress
 
-NAMESPACE = "etcd-demo"
 SAMPLE = SAMPLES / "etcdcluster-minimal.yaml"
 
 CLUSTER_CHANGES = f"""\
 The demo adds the following to the cluster:
-- An etcd cluster in the namespace {NAMESPACE}
+- An etcd cluster, a backup and a kube-apiserver in the namespace {NAMESPACE}
     undo: {{kubectl}} delete namespace {NAMESPACE}
 - The operator, its CRDs and its RBAC objects. An installed operator is replaced.
     undo (also deletes every other EtcdCluster): {{kubectl}} delete -f deploy/install.yaml"""
-
-#: Time limit for the members to become healthy. A user's cluster may have to pull images first.
-READY_TIMEOUT_SECONDS = 300.0
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class DemoContext:
-    """The demo's output, Kubernetes client and EtcdCluster name."""
-
-    screen: Screen
-    cluster: kube.Cluster
-    etcd: str
-
-    def kubectl(self, *arguments: str) -> None:
-        """Run kubectl in the demo's namespace. Print the command and its output."""
-        self.screen.command(shlex.join(["kubectl", "-n", NAMESPACE, *arguments]))
-        self.screen.output(self.cluster.kubectl("-n", NAMESPACE, *arguments))
-
-    def plugin(self, *arguments: str) -> None:
-        """Run `kubectl etcd` in the demo's namespace. Print the command and its output."""
-        plugin = Plugin(self.cluster.kubeconfig, NAMESPACE)
-        self.screen.command(shlex.join(plugin.command(*arguments)))
-        self.screen.output(plugin.run(*arguments))
 
 
 def set_up_demo(options: argparse.Namespace, screen: Screen) -> DemoContext:
@@ -208,6 +185,7 @@ def main(argv: list[str] | None = None) -> int:
         demo = set_up_demo(options, screen)
         for step in (create, write_and_read, show_even_size_rejection, delete_leader_pod):
             step(demo)
+        undo_deletion(demo, bind_api_server(demo))
         print_next_steps(demo, options)
     except (AssertionError, *environment.SETUP_ERRORS) as error:
         print(f"hack/demo: {error}", file=sys.stderr)

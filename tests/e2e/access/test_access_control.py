@@ -7,6 +7,7 @@ import grpc.aio
 import pytest
 from aetcd import rpc
 
+from devtools.hosted import LABELS, NAME, HostedApiServer
 from devtools.s3_server import S3Server
 from e2e.access.test_binding import PROXY
 from e2e.framework.backups import (
@@ -18,7 +19,7 @@ from e2e.framework.backups import (
     wait_restore,
 )
 from e2e.framework.cluster import Etcd, Manifest, is_ready_pod
-from e2e.framework.hosted import LABELS, NAME, Binding, HostedApiServer
+from e2e.framework.hosted import Binding
 from etcd_operator.clients.etcd.client import EtcdClient, open_channel
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
+from devtools.hosted import CONTROLLERS, LABELS, NAME, HostedApiServer
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, suspend_operator
-from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer, all_use_servers
+from e2e.framework.hosted import Binding, all_use_servers
 from e2e.framework.hosted_workload import run_workload
 
 PROXY = {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}}

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 import requests
 
+from devtools.hosted import LABELS, NAME, HostedApiServer
 from e2e.access.test_binding import ROLLOUT_TIMEOUT_SECONDS, binding_of, etcd_of
 from e2e.access.test_certificates import apply_ca_secret
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
-from e2e.framework.hosted import LABELS, NAME, HostedApiServer
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]

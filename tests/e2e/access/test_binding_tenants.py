@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from devtools.hosted import HostedApiServer
 from e2e.framework.cluster import Cluster, Etcd, fresh_namespace
-from e2e.framework.hosted import Binding, HostedApiServer
+from e2e.framework.hosted import Binding
 from etcd_operator.core.kube.names import FORCE_CA_ROTATION, ROTATE_CLIENT
 
 pytestmark = pytest.mark.slow

@@ -7,10 +7,11 @@ from datetime import UTC, datetime
 
 import pytest
 
+from devtools.hosted import HostedApiServer
 from e2e.framework.backups import apply_backup, restore, wait_backup_state, wait_restore_state
 from e2e.framework.cert_manager import CertManager, temporary_cert_manager
 from e2e.framework.cluster import Etcd, identity
-from e2e.framework.hosted import Binding, HostedApiServer
+from e2e.framework.hosted import Binding
 from e2e.framework.rollouts import Restarts, uids
 from e2e.framework.rotation import PEER, rotate
 from e2e.framework.writers import run_writers

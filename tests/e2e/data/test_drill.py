@@ -16,6 +16,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import requests
 
+from devtools.hosted import CONTROLLERS, LABELS, NAME, HostedApiServer
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework.backups import (
@@ -29,7 +30,7 @@ from e2e.framework.backups import (
     wait_restore_state,
 )
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
-from e2e.framework.hosted import CONTROLLERS, LABELS, NAME, Binding, HostedApiServer
+from e2e.framework.hosted import Binding
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
 from etcd_operator.core.kube.timestamps import timestamp
 

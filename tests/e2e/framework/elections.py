@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import requests
 
+from devtools.hosted import CONTROLLERS
 from devtools.timeouts import OVERLOADED_TIMEOUT_FACTOR
 from e2e.framework.cluster import Manifest
-from e2e.framework.hosted import CONTROLLERS
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 #: Duration of a controller's Lease.

@@ -16,9 +16,9 @@ from datetime import datetime
 
 import requests
 
+from devtools.hosted import HostedApiServer
 from e2e.framework.cluster import Manifest
 from e2e.framework.elections import LEASES, Elections
-from e2e.framework.hosted import HostedApiServer
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 #: A write that is forwarded to a killed leader is lost, and etcd reports that only after 7 seconds. The writer does not

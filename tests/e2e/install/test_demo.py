@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from devtools import kube
-from devtools.demo.main import NAMESPACE
+from devtools.demo.context import NAMESPACE
 from devtools.project import OPERATOR, ROOT
 
 
@@ -20,6 +20,10 @@ def test_demo_runs_with_existing_cluster_and_custom_image(cluster: kube.Cluster,
             r"All members are healthy.*\bgreeting\n\W*hello\b.*an even number.*the leader.*healthy again.*\bhello\b"
         )
         assert re.search(pattern, result.stdout, re.DOTALL), result.stdout
+        # The namespace of the bound API server is gone, and returns with its contents.
+        assert re.search(r"Bound.*shop. not found.*Restored \d+ keys.*\b42 EUR", result.stdout, re.DOTALL), (
+            result.stdout
+        )
         assert "\033" not in result.stdout, "redirected output must not contain colors"
         # The suggested commands work as printed.
         script = result.stdout.partition("Try next:")[2].partition("\n")[2]

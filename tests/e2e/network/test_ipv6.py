@@ -6,11 +6,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from devtools.hosted import HostedApiServer
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework import backups, proxies
 from e2e.framework.cluster import Cluster, Etcd, fresh_namespace
-from e2e.framework.hosted import Binding, HostedApiServer
+from e2e.framework.hosted import Binding
 from e2e.framework.node_ports import read_through_node_port
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.host.addresses import IPFamily

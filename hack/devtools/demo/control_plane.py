@@ -1,0 +1,89 @@
+"""The steps of the demo in which the etcd stores the objects of a real kube-apiserver."""
+
+import base64
+import re
+import shlex
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from devtools import environment, hosted, kube
+from devtools.demo.context import NAMESPACE, READY_TIMEOUT_SECONDS, DemoContext
+from devtools.hosted import HostedApiServer
+from devtools.project import SAMPLES
+
+BINDING = SAMPLES / "apiserverbinding-hosted.yaml"
+CLAIM = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "backups"},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+
+
+def bind_api_server(demo: DemoContext) -> HostedApiServer:
+    """Start a kube-apiserver without etcd flags, and bind it. An earlier run may have done that already."""
+    demo.screen.heading("6. Bind a kube-apiserver that has no etcd flags")
+    server = HostedApiServer(cluster=demo.cluster, namespace=NAMESPACE)
+    keys, deployment = server.manifests(replicas=1)
+    if existing := demo.cluster.get("secrets", NAMESPACE, keys["metadata"]["name"]):
+        server.token = base64.b64decode(existing["data"]["tokens.csv"]).decode().partition(",")[0]
+    else:
+        demo.screen.output(demo.cluster.apply(deployment, keys))
+    demo.screen.output(BINDING.read_text())
+    demo.kubectl("apply", "-f", environment.relative_path(BINDING))
+    demo.kubectl("wait", "apiserverbinding/hosted", "--for=condition=Ready", f"--timeout={READY_TIMEOUT_SECONDS:g}s")
+    demo.kubectl("get", "apiserverbinding", "hosted")
+    demo.cluster.apply(*server.controllers(("kube-controller-manager",)))  # It deletes the contents of a namespace.
+    return server
+
+
+def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
+    """Create and back up a namespace in the bound API server, delete it, and bring it back."""
+    backup = time.strftime("demo-%Y%m%d-%H%M%S")
+    with _connect(demo, server) as guest:
+
+        def kubectl(*arguments: str, must_fail: bool = False) -> None:
+            demo.screen.command(shlex.join(["kubectl", "--context=hosted", *arguments]))
+            result = guest.try_kubectl("--context=hosted", *arguments, timeout=READY_TIMEOUT_SECONDS)
+            demo.screen.output(result.stdout + result.stderr)
+            if bool(result.returncode) != must_fail:
+                raise AssertionError(f"kubectl {arguments[0]} ended with the exit code {result.returncode}.")
+
+        demo.screen.heading("7. Create a namespace in that API server, and take a backup")
+        if guest.try_kubectl("get", "namespace", "shop").returncode:
+            kubectl("create", "namespace", "shop")
+            kubectl("create", "configmap", "prices", "-n", "shop", "--from-literal=book=42 EUR")
+        demo.cluster.apply(CLAIM, namespace=NAMESPACE)
+        demo.plugin("backup", demo.etcd, f"--name={backup}", "--claim=backups", "--wait")
+        demo.screen.heading("8. Delete the namespace, and bring it back while the API server keeps running")
+        kubectl("delete", "namespace", "shop")
+        kubectl("get", "namespace", "shop", must_fail=True)
+        demo.plugin("undelete", demo.etcd, "--kube-namespace=shop", f"--from={backup}", "--yes")
+        kubectl("get", "configmap", "prices", "-n", "shop", "--output=jsonpath={.data.book}")
+
+
+@contextmanager
+def _connect(demo: DemoContext, server: HostedApiServer) -> Iterator[kube.Cluster]:
+    """Yield a client of the bound API server. It uses a forwarded port, because the pod's address may be private."""
+    forward = ["port-forward", "-n", NAMESPACE, f"deployment/{hosted.NAME}", ":6443"]
+    command = ["kubectl", "--kubeconfig", str(demo.cluster.kubeconfig), *forward]
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        ) as process,
+    ):
+        try:
+            assert process.stdout is not None
+            first_line = process.stdout.readline()
+            address = re.search(r"127\.0\.0\.1:\d+", first_line)
+            assert address, f"Cannot forward a port to the API server: {first_line}"
+            kubeconfig = Path(folder) / "kubeconfig"
+            kubeconfig.write_text(server.kubeconfig(f"https://{address[0]}"))
+            yield kube.Cluster(kubeconfig)
+        finally:
+            process.terminate()
