@@ -8,9 +8,17 @@ from contextlib import contextmanager
 
 import yaml
 from rich.console import Console, RenderableType
-from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn, TransferSpeedColumn
+from rich.progress import (
+    BarColumn,
+    DownloadColumn,
+    Progress,
+    TaskProgressColumn,
+    TimeRemainingColumn,
+    TransferSpeedColumn,
+)
 
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.percentage import split_percentage
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import Output
 
@@ -48,6 +56,29 @@ def progress_bar() -> Iterator[Callable[[int, int], None]]:
     with Progress(*columns, console=Console(stderr=True), disable=not sys.stderr.isatty()) as progress:
         task = progress.add_task("transfer", total=None)
         yield lambda completed, total: progress.update(task, completed=completed, total=total)
+
+
+@contextmanager
+def status_lines() -> Iterator[Callable[[float, str], None]]:
+    """Yield a function that takes the elapsed seconds and a status message, and prints each new message.
+
+    On a terminal, the percentage in a message becomes a bar below the lines, so it causes no new line.
+    """
+    is_terminal, previous = sys.stderr.isatty(), None
+    with Progress(
+        BarColumn(), TaskProgressColumn(), console=Console(stderr=True), transient=True, disable=not is_terminal
+    ) as bar:
+        task = bar.add_task("operation", total=100, visible=False)
+
+        def show(seconds: float, message: str) -> None:
+            nonlocal previous
+            text, percent = split_percentage(message) if is_terminal else (message, None)
+            bar.update(task, completed=percent or 0, visible=percent is not None, refresh=True)
+            if text != previous:
+                note(f"{seconds:4.0f}s  {text}")
+                previous = text
+
+        yield show
 
 
 def read_password(user: str) -> str:

@@ -223,10 +223,10 @@ class Lab:
     async def _replay(self, task: ReplayTask, delay_seconds: float = 0, *, keep_leases: bool = True) -> dict[str, Any]:
         folder = Path(tempfile.mkdtemp(dir=self.folder))
         async with prepare.invalidating_on_failure(task, self.store):
-            await prepare.prepare(task, self.store, folder)
+            await prepare.prepare(task, self.store, folder, Progress())
             async with self._scratch_etcd(folder, keep_leases=keep_leases) as endpoint:
                 await asyncio.sleep(delay_seconds)
-                return await replay.replay(task, folder, self.store, endpoint)
+                return await replay.replay(task, folder, self.store, endpoint, Progress())
 
     @contextlib.asynccontextmanager
     async def _scratch_etcd(self, folder: Path, *, keep_leases: bool) -> AsyncIterator[Endpoint]:

@@ -76,6 +76,7 @@ def _build_parser() -> argparse.ArgumentParser:
     for command in (download, copy, finish):
         command.add_argument("name", help="ID of the new data directory.")
     download.add_argument("--max-revision", type=int, help="Skip the download if the backup has a higher revision.")
+    download.add_argument("--wait", action="store_true", help="Wait until the backup exists.")
     download.add_argument("--quota-bytes", type=int, default=sys.maxsize, help="Reject data that exceeds this quota.")
     copy.add_argument("--source", required=True, help="ID of the data directory to copy.")
     clean.add_argument("directory_ids", nargs="+", help="IDs of the data directories to delete.")

@@ -25,7 +25,9 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, KubeError, NotFound, TooLarge
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import OWN_KINDS
+from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.clients.prober import Prober
+from etcd_operator.clients.progress import ProgressFetcher, ProgressReader, fetch_progress
 from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.conditions import (
@@ -140,9 +142,25 @@ class Context:
     #: Updates the metric of a schedule's recorder. It receives the EtcdCluster's name, and seconds or None.
     on_recorder_lag: Callable[[Key, str, float | None], None] = lambda key, cluster, seconds: None
     prober: Prober = field(default_factory=Prober)
+    fetch_progress: ProgressFetcher = fetch_progress
     clock: Clock = SYSTEM_CLOCK
     #: Returns a new ID of ten hexadecimal digits.
     new_id: Callable[[], str] = lambda: secrets.token_hex(5)
+
+    @cached_property
+    def progress(self) -> ProgressReader:
+        """The progress of helper pods."""
+        return ProgressReader(self.fetch_progress, self.clock.monotonic)
+
+    @cached_property
+    def store_runs(self) -> StoreRunReader:
+        """The pods with which controllers access backup stores."""
+        return StoreRunReader(
+            kube=self.kube,
+            images=self.agent_image,
+            progress=self.progress,
+            operator_namespace=self.settings.pod_namespace,
+        )
 
     @cached_property
     def agent_image(self) -> AgentImage:

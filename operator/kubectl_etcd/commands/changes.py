@@ -141,25 +141,23 @@ def wait(
     """
     name = written["metadata"]["name"]
     started = time.monotonic()
-    previous = None
-    while True:
-        try:
-            manifest = objects.get_manifest(kubectl, kind, name)
-            current = objects.parse(kind, manifest)
-            if current.metadata.uid != written["metadata"]["uid"]:
-                raise CommandError(f"{kind.info.kind} {name} was deleted and created again.")
-            is_current = current.status.observed_generation == current.metadata.generation
-            progress = check(current) if is_current else WAITING_FOR_OPERATOR
-        except KubectlError as error:
-            if error.reason == "Forbidden":
-                raise CommandError(f"The request was submitted, but its progress cannot be read: {error}") from None
-            progress = Progress(f"Retrying after an error: {error}")
-        elapsed = time.monotonic() - started
-        if progress != previous:
-            terminal.note(f"{elapsed:4.0f}s  {progress.message}")
-            previous = progress
-        if progress.done:
-            return manifest
-        if elapsed >= seconds:
-            raise CommandError(f"Stopped waiting for {kind.info.kind} {name} after {seconds:g}s. {after_timeout}")
-        time.sleep(min(POLL_SECONDS, seconds - elapsed))
+    with terminal.status_lines() as show:
+        while True:
+            try:
+                manifest = objects.get_manifest(kubectl, kind, name)
+                current = objects.parse(kind, manifest)
+                if current.metadata.uid != written["metadata"]["uid"]:
+                    raise CommandError(f"{kind.info.kind} {name} was deleted and created again.")
+                is_current = current.status.observed_generation == current.metadata.generation
+                progress = check(current) if is_current else WAITING_FOR_OPERATOR
+            except KubectlError as error:
+                if error.reason == "Forbidden":
+                    raise CommandError(f"The request was submitted, but its progress cannot be read: {error}") from None
+                progress = Progress(f"Retrying after an error: {error}")
+            elapsed = time.monotonic() - started
+            show(elapsed, progress.message)
+            if progress.done:
+                return manifest
+            if elapsed >= seconds:
+                raise CommandError(f"Stopped waiting for {kind.info.kind} {name} after {seconds:g}s. {after_timeout}")
+            time.sleep(min(POLL_SECONDS, seconds - elapsed))

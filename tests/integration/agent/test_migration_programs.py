@@ -201,7 +201,7 @@ async def test_copy_has_every_acknowledged_write_although_a_member_lags(
         assert copied.revision >= max(acknowledged.values())
 
         source.members[0].thaw()
-        verifying = verify(verify_task(task, target, copied.revision, await target.cluster_id()), client)
+        verifying = verify(verify_task(task, target, copied.revision, await target.cluster_id()), client, Progress())
         proof, _ = await asyncio.wait_for(asyncio.gather(verifying, restore(target, store)), 90)
         assert (proof.revision, proof.keys, proof.leases) == (copied.revision, copied.keys, copied.leases)
         assert proof.target_cluster_id == await target.cluster_id()
@@ -330,25 +330,27 @@ async def test_verify_detects_each_difference(source: ForeignEtcd, target: Forei
     task = await copy_task(source)
     revision = await replace_content(source, [put("a"), add_user("managed"), add_role("externaletcd.io/managed")])
     await replace_content(target, [put("a"), add_user("root"), add_role("more")])
-    assert (await verify(verify_task(task, target, revision), client)).keys == 1
+    assert (await verify(verify_task(task, target, revision), client, Progress())).keys == 1
 
     for on_source, on_target, message in DIFFERENCES:
         revision = await replace_content(source, on_source)
         await replace_content(target, on_target)
         with fails_with(ErrorCode.VERIFICATION_FAILED, message):
-            await verify(verify_task(task, target, revision), client)
+            await verify(verify_task(task, target, revision), client, Progress())
 
 
 async def test_verify_needs_both_fences(source: ForeignEtcd, target: ForeignEtcd, client: EtcdClient) -> None:
     task = verify_task(await copy_task(source), target, await replace_content(source, []))
     with fails_with(ErrorCode.TARGET_NOT_FENCED):
-        await verify(task, client)
+        await verify(task, client, Progress())
     with fails_with(ErrorCode.WRONG_CLUSTER, "leads to the source"):
-        await verify(replace(task, target=source.connection), client)
+        await verify(replace(task, target=source.connection), client, Progress())
 
     # The empty target is fenced and equals the empty source, but it is not the copy.
     await replace_content(target, [])
-    waiting = asyncio.create_task(verify(replace(task, empty_target_cluster_id=await target.cluster_id()), client))
+    waiting = asyncio.create_task(
+        verify(replace(task, empty_target_cluster_id=await target.cluster_id()), client, Progress())
+    )
     await asyncio.wait([waiting], timeout=0.5)
     await client.disarm(source.endpoint(), FENCE)
     with fails_with(ErrorCode.FENCE_LIFTED):

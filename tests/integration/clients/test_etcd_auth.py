@@ -80,7 +80,7 @@ async def test_operator_can_run_maintenance(etcd: LocalEtcd) -> None:
     await etcd.client.defragment(endpoint)
     assert await etcd.client.alarms(endpoint) == ()
     assert await etcd.client.count(endpoint) == (1, 2)
-    assert (await fetch_key_hashes(etcd.client, etcd.endpoints(), 2)).keys() == {"m0"}
+    assert (await fetch_key_hashes(etcd.client, etcd.endpoints(), 2, size_bytes=0)).keys() == {"m0"}
 
 
 async def test_root_cannot_lose_its_permissions_while_auth_is_enabled(etcd: LocalEtcd) -> None:
@@ -110,7 +110,7 @@ async def test_requests_of_other_users_are_definitely_denied(etcd: LocalEtcd) ->
             client.move_leader(endpoint, 1),
             client.write_nothing(endpoint),
             client.defragment(endpoint),
-            fetch_key_hashes(client, {"m0": endpoint}, 0),
+            fetch_key_hashes(client, {"m0": endpoint}, 0, size_bytes=0),
             return_exceptions=True,
         )
         for result in results:

@@ -64,10 +64,10 @@ async def test_writes_resume_after_removing_the_corrupt_member_and_disarming_the
         revision = await client.put(etcd.endpoint(leader), b"more", b"2")
 
         async def all_have_it() -> bool:
-            return len(await fetch_key_hashes(client, etcd.endpoints(), revision)) == 3
+            return len(await fetch_key_hashes(client, etcd.endpoints(), revision, size_bytes=0)) == 3
 
         await wait_for(all_have_it)
-        hashes = await fetch_key_hashes(client, etcd.endpoints(), revision)
+        hashes = await fetch_key_hashes(client, etcd.endpoints(), revision, size_bytes=0)
         assert hashes[right[0]].hash == hashes[right[1]].hash
         assert hashes[right[0]].compact_revision == hashes[victim].compact_revision
         assert hashes[right[0]].hash != hashes[victim].hash
@@ -81,7 +81,7 @@ async def test_writes_resume_after_removing_the_corrupt_member_and_disarming_the
         alarm = Alarm(member_id=named, kind=AlarmKind.CORRUPT)
         assert (await client.status(etcd.endpoint(leader))).alarms == (alarm,)
         assert await client.alarms(etcd.endpoint(leader)) == (alarm,)
-        again = await fetch_key_hashes(client, etcd.endpoints(), revision)
+        again = await fetch_key_hashes(client, etcd.endpoints(), revision, size_bytes=0)
         assert {name for name in again if again[name].hash != again[right[0]].hash} == {victim}, (
             "the alarm must still be reported"
         )

@@ -57,7 +57,7 @@ async def test_fenced_cluster_can_be_managed_and_stays_fenced_through_a_restart(
         }
         assert not await accepts_writes(etcd)
         assert (await client.auth_status(endpoint)).enabled
-        assert len(await fetch_key_hashes(client, etcd.endpoints(), revision)) == 3
+        assert len(await fetch_key_hashes(client, etcd.endpoints(), revision, size_bytes=0)) == 3
 
         await client.disarm(endpoint, FENCE)
         assert await probe(etcd, "/readyz") == 200

@@ -311,6 +311,7 @@ class Controllers:
             container = {"name": RELAY_CONTAINER, "state": {"running": {}}, "started": True, "ready": True}
             pod["status"] = {"phase": "Running", "podIP": "10.0.250.1", "containerStatuses": [container]}
             pod["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
+            pod["spec"] = {**pod["spec"], "nodeName": NODE_NAMES[-1]}
             self.store.touch(pod)
 
     def _sync_staging_pod(self, pod: Manifest) -> None:

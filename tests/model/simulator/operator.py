@@ -17,7 +17,6 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import KubeError, NotFound, Unavailable
 from etcd_operator.clients.kube.resources import BY_KIND, Resource
 from etcd_operator.controllers.backup.controller import EtcdBackupController
-from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
 from etcd_operator.controllers.binding.controller import ApiServerBindingController
 from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
 from etcd_operator.controllers.cluster.execute.executor import NameConflictError
@@ -28,6 +27,7 @@ from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleCont
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberMetrics, MemberProbe, TLSIdentity
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Controller, Key, Result
@@ -237,7 +237,7 @@ class Operator:
         #: Creates the etcd client of the next process.
         self.new_etcd_client: Callable[[Etcd, StoreKube], ModelClient] = ModelClient
         #: Answers a request for the progress of the backup pod with this IP address.
-        self.backup_progress: Callable[[str], BackupProgress | NoProgress] = lambda address: NoProgress.UNKNOWN
+        self.backup_progress: Callable[[str], ProgressReport | NoProgress] = lambda address: NoProgress.UNKNOWN
         #: The same for the report of a recorder.
         self.recorder_report: Callable[[str], RecorderReport | None] = lambda address: None
         #: How far the wall clock of the operator's node is ahead of all other clocks. It can change at any time.
@@ -275,13 +275,14 @@ class Operator:
                 metrics=self._read_metrics,
                 is_dns_failing=self._is_dns_failing,
             ),
+            fetch_progress=self._fetch_progress,
             clock=local_clock.following(lambda: self.kube.server_time),
             new_id=self._next_id,
         )
         self.controller = EtcdClusterController(self.context)
         controllers = (
             self.controller,
-            EtcdBackupController(self.context, self._fetch_progress),
+            EtcdBackupController(self.context),
             EtcdBackupScheduleController(self.context, self._fetch_report),
             EtcdRestoreController(self.context),
             EtcdKeyRestoreController(self.context),
@@ -343,7 +344,7 @@ class Operator:
         self._id_count += 1
         return f"{self._id_count:010d}"
 
-    async def _fetch_progress(self, address: str) -> BackupProgress | NoProgress:
+    async def _fetch_progress(self, address: str) -> ProgressReport | NoProgress:
         return self.backup_progress(address)
 
     async def _fetch_report(self, address: str) -> RecorderReport | None:

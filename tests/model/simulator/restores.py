@@ -79,6 +79,8 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         env = {item["name"]: item.get("value") for item in pod["spec"]["initContainers"][0]["env"]}
         name = str(env["BACKUP_NAME"])
         stored = backups.files if "BACKUP_IMPORT" in env else backups.by_name
+        if name not in stored and "--wait" in commands["fetch"] and not backups.unreachable:
+            return
         if backups.unreachable or name in backups.broken or name not in stored:
             error = agent_error("The backup is damaged.", retryable=False, code="BackupDamaged")
             if backups.unreachable:

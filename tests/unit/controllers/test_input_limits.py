@@ -11,8 +11,7 @@ from aiohttp.test_utils import TestServer
 from pydantic import ValidationError
 
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.controllers.backup.observe import fetch_progress
-from etcd_operator.controllers.backup.state import NoProgress
+from etcd_operator.clients.progress import fetch_progress
 from etcd_operator.controllers.binding.observe import control_plane
 from etcd_operator.controllers.binding.observe.target_objects import InvalidObjectError, known_fields
 from etcd_operator.controllers.binding.state.client_config import parse_json_annotation
@@ -22,6 +21,7 @@ from etcd_operator.controllers.cluster.resources.records import RECORD_BUDGET, d
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.helper.progress import NoProgress
 from etcd_operator.core.helper.protocol import parse_result
 from etcd_operator.core.kube.annotations import MAX_ANNOTATION_WARNINGS, annotation_warnings
 from etcd_operator.core.kube.views import MAX_STATUS_MESSAGE_CHARS, KubeObject, Pod

@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from devtools.hosted import CONTROLLERS
 from e2e.framework.cluster import Manifest
 from e2e.framework.elections import LEASE_DURATION_SECONDS, Elections
-from e2e.framework.hosted import CONTROLLERS
 
 
 def observe_renewals(*renewals: tuple[float, str]) -> Elections:

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from e2e.framework.hosted import HostedApiServer
+from devtools.hosted import HostedApiServer
 from e2e.framework.hosted_workload import Workload
 
 #: The API server's response to a resource version from before it started.

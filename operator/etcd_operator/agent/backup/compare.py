@@ -7,6 +7,7 @@ A mismatch is recorded in the manifest, which prevents restores of the backup.
 import asyncio
 import os
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -18,12 +19,18 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_ADDRESS, ErrorCode
 
-#: Time limits for the restored etcd to start serving and to read all its keys.
-STARTUP_TIMEOUT_SECONDS, READ_TIMEOUT_SECONDS = 300.0, 600.0
+#: See `scratch_timeout_seconds`.
+MIN_SCRATCH_TIMEOUT = timedelta(minutes=5)
+
+
+def scratch_timeout_seconds(manifest: BackupManifest) -> float:
+    """Return how long the etcd with this backup may take to start serving, and again to read all its keys."""
+    return (MIN_SCRATCH_TIMEOUT + time_for_data(manifest.snapshot_bytes)).total_seconds()
 
 
 async def compare(
@@ -32,11 +39,11 @@ async def compare(
     client: EtcdClient,
     endpoint: Endpoint,
     *,
-    timeout_seconds: float = STARTUP_TIMEOUT_SECONDS,
+    timeout_seconds: float | None = None,
 ) -> dict[str, Any]:
     """Record the verification result in the stored manifest and return the manifest. Raises `AgentError`."""
     manifest = await restorable_manifest(store, name)
-    await wait_until_serving(client, endpoint, timeout_seconds)
+    await wait_until_serving(client, endpoint, timeout_seconds or scratch_timeout_seconds(manifest))
     try:
         mismatch = await find_mismatch(manifest, client, endpoint)
     except EtcdError as error:
@@ -71,12 +78,13 @@ async def wait_until_serving(client: EtcdClient, endpoint: Endpoint, timeout_sec
 
 async def find_mismatch(manifest: BackupManifest, client: EtcdClient, endpoint: Endpoint) -> str:
     """Describe how the restored data differs from the manifest, or return "". Raises `EtcdError`."""
-    keys, _ = await client.count(endpoint, revision=manifest.revision, timeout=READ_TIMEOUT_SECONDS)
+    timeout = scratch_timeout_seconds(manifest)
+    keys, _ = await client.count(endpoint, revision=manifest.revision, timeout=timeout)
     if keys != manifest.keys:
         return f"The test restore has {keys} keys at revision {manifest.revision}, but etcd had {manifest.keys}."
     if manifest.hash is None:
         return ""
-    actual = await client.hash_kv(endpoint, manifest.hash.revision, timeout=READ_TIMEOUT_SECONDS)
+    actual = await client.hash_kv(endpoint, manifest.hash.revision, timeout=timeout)
     if actual.compact_revision != manifest.hash.compacted:
         return f"The test restore is compacted at revision {actual.compact_revision}, not {manifest.hash.compacted}."
     if actual.hash != manifest.hash.value:

@@ -113,7 +113,7 @@ class Upload:
             async with contextlib.aclosing(self._read_chunks()) as chunks:
                 async for block in chunks:
                     packed = await asyncio.to_thread(self.packer.pack, block)
-                    self._progress.done, self._progress.stored = self.packer.snapshot.size, self.packer.size
+                    self._progress.done = self.packer.snapshot.size
                     if packed:
                         yield packed
             last, self.sha256 = self.packer.finish()
@@ -163,7 +163,9 @@ async def _ensure_stored(task: Task, store: BackupStore, client: EtcdClient, pro
     if task.restore_source:
         await _check_source_unencrypted(store, task.restore_source)
     progress.phase, started_at = "Connecting", datetime.now(UTC)
-    source = await find_source(client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore")
+    source = await find_source(
+        client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore", progress=progress
+    )
     return await store_snapshot(task, source, store, progress, started_at)
 
 
@@ -171,7 +173,7 @@ async def store_snapshot(
     task: Task, source: SnapshotSource, store: BackupStore, progress: Progress, started_at: datetime
 ) -> dict[str, Any]:
     """Write an open snapshot and then its manifest to the store, and return the manifest. Raises `AgentError`."""
-    progress.phase, progress.total = "Saving", source.total
+    progress.begin("Saving", source.total)
     upload = Upload(source, task.recipients, progress)
     try:
         async with contextlib.aclosing(upload.packed_chunks()) as packed:
@@ -266,7 +268,7 @@ def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
 
 async def _verify_stored(store: BackupStore, manifest: BackupManifest, progress: Progress) -> None:
     """Download the backup and verify its checksums. Raises `AgentError`."""
-    progress.phase, progress.done, progress.total = "Verifying", 0, manifest.snapshot_bytes
+    progress.begin("Verifying", manifest.snapshot_bytes)
     try:
         await verify_stored_backup(store, manifest, progress)
     except DamagedError as error:

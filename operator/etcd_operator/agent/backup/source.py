@@ -13,12 +13,14 @@ from etcd_operator.agent.backup.member_choice import (
     is_corrupt,
 )
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages, read_pages_breadth_first
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe, Page
 from etcd_operator.core.helper.protocol import ErrorCode
@@ -33,6 +35,8 @@ KEYS_PER_PAGE = 16
 #: The key ages are a sample if there are more keys without a lease. Reading all would double the cost of a backup.
 SAMPLE_KEYS = 4096
 LIST_TIMEOUT_SECONDS = 120.0
+#: The limits for an empty database.
+COUNT_TIMEOUT_SECONDS, HASH_TIMEOUT_SECONDS = 10.0, 120.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -65,15 +69,22 @@ class SnapshotSource:
 
 
 async def find_source(
-    client: EtcdClient, members: Mapping[str, Endpoint], *, cluster_id: str, with_hash: bool
+    client: EtcdClient,
+    members: Mapping[str, Endpoint],
+    *,
+    cluster_id: str,
+    with_hash: bool,
+    progress: Progress | None = None,
 ) -> SnapshotSource:
-    """Start a snapshot on the best member. Raises `AgentError`."""
+    """Start a snapshot on the best member. `progress` gets the size of its database. Raises `AgentError`."""
     answers = await _wait_for_quorum(client, members, cluster_id)
     name = choose_member(answers, cluster_id=cluster_id)
     if name is None:
         reasons = describe_ineligible_members(answers, cluster_id=cluster_id)
         retryable = not is_cluster_replaced(answers, cluster_id=cluster_id)
         raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons}", retryable=retryable)
+    if progress and (report := answers[name].status):
+        progress.total = report.db_size
     try:
         source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
@@ -149,11 +160,18 @@ async def start_snapshot(
 ) -> SnapshotSource:
     """Start a snapshot. Retry if a concurrent compaction invalidated the hash. Raises `EtcdError`."""
     answer = answers[name]
+    data_seconds = time_for_data(answer.status.db_size if answer.status else 0).total_seconds()
     while True:
         # After a linearizable read, the member has applied every previously acknowledged write.
-        keys, revision = await client.count(endpoint, serializable=not answer.linearizable)
+        keys, revision = await client.count(
+            endpoint, serializable=not answer.linearizable, timeout=COUNT_TIMEOUT_SECONDS + data_seconds
+        )
         compacted = await compacted_revision(client, endpoint, revision)
-        keys_hash = await _hash(client, endpoint, revision, compacted) if with_hash else None
+        keys_hash = (
+            await _hash(client, endpoint, revision, compacted, HASH_TIMEOUT_SECONDS + data_seconds)
+            if with_hash
+            else None
+        )
         chunks = snapshot(endpoint, client.token(endpoint))
         try:
             block = await next_block(chunks)
@@ -183,7 +201,9 @@ async def start_snapshot(
         await chunks.aclose()
 
 
-async def _hash(client: EtcdClient, endpoint: Endpoint, revision: int, compacted: int) -> KeysHash | None:
+async def _hash(
+    client: EtcdClient, endpoint: Endpoint, revision: int, compacted: int, timeout_seconds: float
+) -> KeysHash | None:
     """Return the hash of all keys at the revision, or None if etcd was compacted up to that revision.
 
     In that case, etcd returns a cached hash that starts at the previous compaction. A restored etcd cannot reproduce
@@ -191,7 +211,7 @@ async def _hash(client: EtcdClient, endpoint: Endpoint, revision: int, compacted
     """
     if compacted >= revision:
         return None
-    response = await client.hash_kv(endpoint, revision, timeout=120)
+    response = await client.hash_kv(endpoint, revision, timeout=timeout_seconds)
     return KeysHash(value=response.hash, revision=revision, compacted=response.compact_revision)
 
 

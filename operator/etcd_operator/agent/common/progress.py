@@ -1,15 +1,16 @@
-"""Serves the progress of a backup or a recorder over TCP, as one line of JSON per connection.
+"""Serves the progress of a task or a recorder over TCP, as one line of JSON per connection.
 
 The operator connects to the pod directly, which requires no RBAC permissions and causes no writes.
 """
 
 import asyncio
+import contextlib
 import json
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.helper.protocol import PROGRESS_PORT, Phase
 
 #: The operator recognizes a frozen process by connections that succeed but get no response. The kernel accepts them
 #: only until this many are waiting.
@@ -18,19 +19,37 @@ _LISTEN_BACKLOG = 1024
 
 @dataclass(slots=True)
 class Progress:
-    """Progress of the current phase. `done` and `total` count snapshot bytes, and `stored` counts compressed bytes.
+    """Progress of the current phase. `done` and `total` have the same unit, such as snapshot bytes or revisions."""
 
-    The phases are Opening (checking the store), Connecting (probing the members), Saving and Verifying.
-    """
-
-    phase: str = "Opening"
+    phase: Phase = "Opening"
     done: int = 0
     total: int = 0
-    stored: int = 0
+
+    def begin(self, phase: Phase, total: int = 0) -> None:
+        """Start the next phase. `total` is 0 if the phase has no measure."""
+        self.phase = phase
+        self.done = 0
+        self.total = total
+
+    def update(self, done: int, total: int) -> None:
+        self.done = done
+        self.total = total
 
     async def serve(self, port: int = PROGRESS_PORT) -> asyncio.Server:
         """Listen on all addresses; the caller closes the server."""
         return await serve_reports(lambda: self, port)
+
+
+@contextlib.asynccontextmanager
+async def served_progress() -> AsyncIterator[Progress]:
+    """Yield a `Progress` that is served during the block. The task also runs if a sidecar has taken the port."""
+    progress = Progress()
+    async with contextlib.AsyncExitStack() as cleanup:
+        try:
+            await cleanup.enter_async_context(await progress.serve())
+        except OSError as error:
+            print(f"Cannot report the progress: {error}")
+        yield progress
 
 
 async def serve_reports(report: Callable[[], Any], port: int = PROGRESS_PORT) -> asyncio.Server:

@@ -13,7 +13,7 @@ from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.clients.etcd.history import ScratchEtcd
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint
-from etcd_operator.core.helper.protocol import PROGRESS_PORT, SCRATCH_ADDRESS, SCRATCH_TLS
+from etcd_operator.core.helper.protocol import LEASES_PORT, SCRATCH_ADDRESS, SCRATCH_TLS
 
 #: Well below the shortest TTL, which is 2 seconds with etcd's default election timeout.
 POLL_SECONDS: Final = 0.2
@@ -43,5 +43,5 @@ async def _renew_forever(scratch: ScratchEtcd) -> None:
 async def main(folder: Path) -> None:
     """Listen for the startup probe, which lets etcd start, and then renew the leases."""
     endpoint = Endpoint(address=SCRATCH_ADDRESS, tls=read_tls_identity(folder / SCRATCH_TLS))
-    async with await asyncio.start_server(lambda _, writer: writer.close(), None, PROGRESS_PORT):
+    async with await asyncio.start_server(lambda _, writer: writer.close(), None, LEASES_PORT):
         await keep_leases_alive(endpoint)

@@ -18,6 +18,7 @@ from pydantic import TypeAdapter
 from etcd_operator.agent.backup.catalog import read_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.continuous.codec import can_decrypt, decrypt, read_records
 from etcd_operator.agent.continuous.listing import read_recording, read_segment, scan_segments, stored_name
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
@@ -88,7 +89,7 @@ class _Entry(NamedTuple):
     previous_fingerprint: int
 
 
-async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
+async def prepare(task: ReplayTask, store: BackupStore, folder: Path, progress: Progress) -> None:
     """Download all that the replay needs into the folder. Raises `AgentError`."""
     target = (
         Target(revision=(await restorable_manifest(store, task.expected)).revision) if task.expected else task.target
@@ -99,7 +100,8 @@ async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
         message = f"Backup {base.name} is from etcd {manifest.etcd_version}. Raise the cluster's spec.version first."
         raise AgentError(ErrorCode.INVALID_ARGUMENT, message, retryable=False)
     check_node_space(folder, manifest.snapshot_bytes)
-    await fetch(store, base.name, folder / SCRATCH_SNAPSHOT)
+    await fetch(store, base.name, folder / SCRATCH_SNAPSHOT, progress)
+    progress.begin("Collecting")
     start = await asyncio.to_thread(read_position, folder / SCRATCH_SNAPSHOT)
     base_revision = start.revision
     reach = recording.reach(base.timeline, base.revision)
@@ -113,7 +115,7 @@ async def prepare(task: ReplayTask, store: BackupStore, folder: Path) -> None:
         )
         raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
     revision = max(wanted, base_revision)
-    names, arrived_at = await segments.download(start, revision)
+    names, arrived_at = await segments.download(start, revision, progress)
     plan = ReplayPlan(
         base=manifest,
         base_revision=base_revision,
@@ -268,11 +270,12 @@ class _SegmentFiles:
                     return revision
         raise await self._give_up(problem, nearest)
 
-    async def download(self, start: Position, until: int) -> tuple[Sequence[str], datetime | None]:
+    async def download(self, start: Position, until: int, progress: Progress) -> tuple[Sequence[str], datetime | None]:
         """Return the files with the revisions after `start`, and the last known time of one. Raises `AgentError`."""
         needed = [item for item in self._segments if _has_revisions_in(item.span, start.revision, until)]
         names, reached, arrived_at, problem = [], start, None, ""
         for offset in range(0, len(needed), MAX_CONCURRENT_DOWNLOADS):
+            progress.update(offset, len(needed))
             batch = needed[offset : offset + MAX_CONCURRENT_DOWNLOADS]
             for segment, entries in zip(batch, await asyncio.gather(*map(self._read, batch)), strict=True):
                 span, end = segment.span, min(segment.span.last_revision, until)
@@ -375,5 +378,5 @@ def read_plan(folder: Path) -> ReplayPlan:
 async def main(folder: Path) -> None:
     """Prepare the task in the environment."""
     task, store = read_task(), open_store(os.environ)
-    async with invalidating_on_failure(task, store):
-        await prepare(task, store, folder)
+    async with invalidating_on_failure(task, store), served_progress() as progress:
+        await prepare(task, store, folder, progress)

@@ -10,11 +10,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from etcd_operator.agent.backup.compare import STARTUP_TIMEOUT_SECONDS, find_mismatch, wait_until_serving
+from etcd_operator.agent.backup.compare import find_mismatch, scratch_timeout_seconds, wait_until_serving
 from etcd_operator.agent.backup.save import Task, read_tls_identity, store_snapshot
 from etcd_operator.agent.backup.source import find_source
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.continuous.codec import Record, read_records
 from etcd_operator.agent.continuous.prepare import ReplayPlan, invalidating_on_failure, read_plan, read_task
 from etcd_operator.agent.store.backends import open_store
@@ -33,11 +33,15 @@ from etcd_operator.core.helper.protocol import SCRATCH_ADDRESS, SCRATCH_TLS, Err
 CLEANUP_REVISIONS: Final = 10_000
 CLEANUP_BYTES: Final = 128 * 2**20
 DEFRAGMENT_TIMEOUT_SECONDS: Final = 3600.0
+#: A result with more unused space is defragmented.
+MAX_UNUSED_FRACTION: Final = 0.05
 #: Exists once all revisions are applied, so that a restarted container only repeats the last step.
 _APPLIED_FILE: Final = "applied"
 
 
-async def replay(task: ReplayTask, folder: Path, store: BackupStore, etcd: Endpoint) -> dict[str, Any]:
+async def replay(
+    task: ReplayTask, folder: Path, store: BackupStore, etcd: Endpoint, progress: Progress
+) -> dict[str, Any]:
     """Run the replay. Return the manifest of the stored result, or nothing after a test. Raises `AgentError`."""
     if task.result and (earlier := await stored_manifest(store, task.result)) and earlier.backup == task.result_id:
         return earlier.to_result()
@@ -46,16 +50,20 @@ async def replay(task: ReplayTask, folder: Path, store: BackupStore, etcd: Endpo
     # A hash covers the history since the last compaction, so a test must compact where the source did.
     compacted = max(expected.hash.compacted, 0) if expected and expected.hash else plan.revision
     async with EtcdClient() as client, ScratchEtcd(etcd) as scratch:
-        await wait_until_serving(client, etcd, STARTUP_TIMEOUT_SECONDS)
+        await wait_until_serving(client, etcd, scratch_timeout_seconds(plan.base))
         try:
             if not (folder / _APPLIED_FILE).exists():
                 for alarm in await client.alarms(etcd):
                     await client.disarm(etcd, alarm)
-                await _apply_records(scratch, plan, read_planned_records(plan, folder), max_compaction=compacted)
+                records = read_planned_records(plan, folder)
+                await _apply_records(scratch, plan, records, progress, max_compaction=compacted)
                 (folder / _APPLIED_FILE).touch()
             if expected is None:
-                await client.defragment(etcd, timeout=DEFRAGMENT_TIMEOUT_SECONDS)
-                return await _store_result(task, plan, store, client, etcd)
+                progress.begin("Defragmenting")
+                report = await client.status(etcd, timeout=DEFRAGMENT_TIMEOUT_SECONDS)
+                if report.db_size_in_use < (1 - MAX_UNUSED_FRACTION) * report.db_size:
+                    await client.defragment(etcd, timeout=DEFRAGMENT_TIMEOUT_SECONDS)
+                return await _store_result(task, plan, store, client, etcd, progress)
             mismatch = await find_mismatch(expected, client, etcd)
         except EtcdError as error:
             raise _interrupted(f"The scratch etcd failed: {error}. Check the memory limit of helper pods.") from error
@@ -77,12 +85,14 @@ def read_planned_records(plan: ReplayPlan, folder: Path) -> Iterator[Record]:
 
 
 async def _apply_records(
-    scratch: ScratchEtcd, plan: ReplayPlan, records: Iterator[Record], *, max_compaction: int
+    scratch: ScratchEtcd, plan: ReplayPlan, records: Iterator[Record], progress: Progress, *, max_compaction: int
 ) -> None:
     _check_revision((await scratch.head())[1], plan.base_revision)
     leases, size_bytes = await scratch.lease_ids(), 0
+    progress.begin("Replaying", plan.revision - plan.base_revision)
     for record in records:
         revision = record.change.revision
+        progress.done = revision - plan.base_revision
         for lease_id in record.lease_ttls.keys() - leases:
             await scratch.grant_lease(lease_id, record.lease_ttls[lease_id])
             leases.add(lease_id)
@@ -130,12 +140,13 @@ def result_task(task: ReplayTask, plan: ReplayPlan) -> Task:
         history=plan.base.history,
         replayed_from=plan.base.name,
         must_be_new=True,
+        verify="None",  # The restore verifies all checksums.
         recipients=plan.recipients,
     )
 
 
 async def _store_result(
-    task: ReplayTask, plan: ReplayPlan, store: BackupStore, client: EtcdClient, etcd: Endpoint
+    task: ReplayTask, plan: ReplayPlan, store: BackupStore, client: EtcdClient, etcd: Endpoint, progress: Progress
 ) -> dict[str, Any]:
     cluster_id = hex_id((await client.status(etcd)).cluster_id)
 
@@ -143,7 +154,7 @@ async def _store_result(
         source = await find_source(client, {"scratch": etcd}, cluster_id=cluster_id, with_hash=False)
         _check_revision(source.latest_revision, plan.revision)
         source = replace(source, read_key_ages=None)
-        return await store_snapshot(result_task(task, plan), source, store, Progress(), plan.time)
+        return await store_snapshot(result_task(task, plan), source, store, progress, plan.time)
 
     try:
         return await save()
@@ -155,5 +166,5 @@ async def main(folder: Path) -> dict[str, Any]:
     """Run the replay that `prepare` has planned in the folder."""
     task, store = read_task(), open_store(os.environ)
     etcd = Endpoint(address=SCRATCH_ADDRESS, tls=read_tls_identity(folder / SCRATCH_TLS))
-    async with invalidating_on_failure(task, store):
-        return await replay(task, folder, store, etcd)
+    async with invalidating_on_failure(task, store), served_progress() as progress:
+        return await replay(task, folder, store, etcd, progress)

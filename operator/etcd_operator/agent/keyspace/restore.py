@@ -18,6 +18,7 @@ from pydantic import TypeAdapter
 
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.reading import restorable_manifest
@@ -63,22 +64,27 @@ _MIB = 2**20
 
 async def main(folder: Path) -> dict[str, Any]:
     """Run the task in the environment. See `core.keyspace.protocol` for the result. Raises `AgentError`."""
-    task = TypeAdapter(KeyRestoreTask).validate_json(os.environ[TASK_VARIABLE])
+    async with served_progress() as progress:
+        return await _run_task(TypeAdapter(KeyRestoreTask).validate_json(os.environ[TASK_VARIABLE]), folder, progress)
+
+
+async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> dict[str, Any]:
     store, name, path = open_store(os.environ), os.environ[NAME_VARIABLE], folder / SCRATCH_SNAPSHOT
     manifest = await restorable_manifest(store, name)
     if refusal := describe_unusable_backup(task, manifest):
         return {"refusal": refusal}
     path.unlink(missing_ok=True)  # An earlier attempt did not flush the file.
     check_node_space(folder, manifest.snapshot_bytes, copies=1)
-    if (await fetch(store, name, path))["snapshot_sha256"] != manifest.snapshot_sha256:
+    if (await fetch(store, name, path, progress))["snapshot_sha256"] != manifest.snapshot_sha256:
         raise AgentError(ErrorCode.STORE_ERROR, f"Backup {name} changed during the download.")
     tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
     try:
         with path.open("rb") as file:
-            backup = await asyncio.to_thread(CurrentKeys, file)
+            progress.begin("Reading")
+            backup = await asyncio.to_thread(CurrentKeys, file, progress.update)
             async with EtcdClient(max_value_bytes=MAX_MIGRATED_VALUE_BYTES) as client:
                 endpoint = Endpoint(address=task.address, tls=tls)
-                return await KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint).run()
+                return await KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint, progress).run()
     except InvalidSnapshotError as error:
         raise AgentError(error.code, f"Cannot read backup {name}. {error}", retryable=False) from error
 
@@ -108,12 +114,14 @@ class KeyRestore:
         sha256: str,
         client: EtcdClient,
         endpoint: Endpoint,
+        progress: Progress,
     ) -> None:
         self._task = task
         self._backup = backup
         self._sha256 = sha256
         self._client = client
         self._endpoint = endpoint
+        self._progress = progress
 
     async def run(self) -> dict[str, Any]:
         """Return the pod's result. Raises `AgentError` if another attempt may succeed."""
@@ -163,10 +171,12 @@ class KeyRestore:
         if self._pending(comparison, changes) and datetime.now(UTC) > confirmed.expires_at:
             raise RefusedError("The restore expired before its pod could write (spec.timeout).")
         rejected = []
+        self._progress.begin("Writing", len(transactions))
         for number, transaction in enumerate(transactions, 1):
             rejected += await self._send(transaction)
             if rejected and self._task.replaces:
                 raise other_writer_error(comparison, rejected[0])
+            self._progress.done = number
             print(f"Sent {number} of {len(transactions)} transactions.", flush=True)
         await asyncio.sleep(SETTLE_SECONDS)
         comparison = await self._read_again(comparison)
@@ -178,6 +188,7 @@ class KeyRestore:
         return _verify_created(comparison, changes, set(rejected))
 
     async def _compare(self) -> Comparison:
+        self._progress.begin("Comparing")
         selection = self._task.selection
         layout = selection.layout_of(self._backup)
         selected = {key: KeyFacts.of(self._backup[key], layout) for key in select_keys(self._backup, selection, layout)}
@@ -196,6 +207,8 @@ class KeyRestore:
             pages = read_pages(self._client, self._endpoint, start, end, revision=revision, max_keys=_KEYS_PER_PAGE)
             async for page in pages:
                 live |= {pair.key: KeyFacts.of(pair, comparison.layout) for pair in page.pairs}
+                if self._progress.phase == "Comparing":  # The number of live keys is an estimate.
+                    self._progress.update(len(live), len(comparison.selected))
         return replace(comparison, live=live)
 
     async def _read_revision(self) -> int:

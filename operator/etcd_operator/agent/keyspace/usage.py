@@ -83,8 +83,7 @@ async def _download_from_member(task: UsageTask, path: Path, progress: Progress)
 
 async def _download_backup(path: Path, progress: Progress) -> None:
     store, name = open_store(os.environ), os.environ[NAME_VARIABLE]
-    progress.total = (await restorable_manifest(store, name)).snapshot_bytes
-    check_node_space(path.parent, progress.total, copies=1)
+    check_node_space(path.parent, (await restorable_manifest(store, name)).snapshot_bytes, copies=1)
     await fetch(store, name, path, progress)
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise
 
+from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.auth import read_each
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
@@ -57,7 +58,9 @@ def encode_keys(pairs: Iterable[KeyValue]) -> bytes:
     return b"".join(parts)
 
 
-async def read_keys(client: EtcdClient, endpoint: Endpoint, revision: int, splits: Sequence[bytes] = ()) -> Keys:
+async def read_keys(
+    client: EtcdClient, endpoint: Endpoint, revision: int, progress: Progress, splits: Sequence[bytes] = ()
+) -> Keys:
     """Hash all keys at the revision. Raises `EtcdError`.
 
     For each page, etcd counts all keys up to the end of the range, which takes quadratic time in total. `splits` are
@@ -69,6 +72,7 @@ async def read_keys(client: EtcdClient, endpoint: Endpoint, revision: int, split
         async for page in read_pages(client, endpoint, start, end, revision=revision, max_keys=MAX_KEYS_PER_PAGE):
             digest.update(encode_keys(page.pairs))
             count += len(page.pairs)
+            progress.done = count
             if page.more and page.pairs:
                 page_ends.append(page.pairs[-1].key)
     return Keys(count=count, digest=digest.hexdigest(), page_ends=tuple(page_ends))

@@ -17,7 +17,7 @@ from aetcd import rpc
 from etcd_operator.agent.backup.save import Task, store_snapshot
 from etcd_operator.agent.backup.source import SnapshotSource, start_snapshot
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.migration.cluster import SOURCE_TIMEOUT_SECONDS, Cluster, CurrentMember, open_client, read_task
 from etcd_operator.agent.migration.fence import confirm_source, require_no_other_alarm
 from etcd_operator.agent.store.backends import open_store
@@ -161,6 +161,5 @@ async def _stall_timeout() -> AsyncGenerator[None, None]:
 
 async def main() -> dict[str, Any]:
     """Run the task in the environment, and serve its progress."""
-    progress = Progress()
-    async with open_client() as client, await progress.serve():
+    async with open_client() as client, served_progress() as progress:
         return asdict(await copy(read_task(CopyTask), open_store(os.environ), client, progress))

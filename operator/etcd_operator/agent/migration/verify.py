@@ -9,6 +9,7 @@ from dataclasses import asdict
 from typing import Any, NoReturn
 
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.migration.cluster import Cluster, CurrentMember, first_of, open_client, read_task
 from etcd_operator.agent.migration.content import Content, Keys, find_difference, read_accounts, read_keys, read_leases
 from etcd_operator.agent.migration.fence import confirm_source, is_fenced
@@ -21,11 +22,11 @@ from etcd_operator.core.migration.protocol import VerifyResult, VerifyTask
 FENCE_POLL_SECONDS = 1.0
 
 
-async def verify(task: VerifyTask, client: EtcdClient) -> VerifyResult:
+async def verify(task: VerifyTask, client: EtcdClient, progress: Progress) -> VerifyResult:
     """Wait until the target is restored, compare it with the source, and return the result. Raises `AgentError`."""
     source = Cluster.source(client, task.source, task.source_cluster_id)
     target = Cluster.restored_target(client, task.target, task.empty_target_cluster_id)
-    return await first_of(_watch_source(task, source), _compare(task, source, target))
+    return await first_of(_watch_source(task, source), _compare(task, source, target, progress))
 
 
 async def _watch_source(task: VerifyTask, source: Cluster) -> NoReturn:
@@ -38,20 +39,23 @@ async def _confirm_source(task: VerifyTask, source: Cluster) -> None:
     await source.run(lambda member: confirm_source(source.client, member, task.fence_id, task.revision))
 
 
-async def _compare(task: VerifyTask, source: Cluster, target: Cluster) -> VerifyResult:
+async def _compare(task: VerifyTask, source: Cluster, target: Cluster, progress: Progress) -> VerifyResult:
     client = source.client
 
     async def read_source(member: CurrentMember) -> tuple[Keys, dict[int, int]]:
         await confirm_source(client, member, task.fence_id, task.revision)
-        return await read_keys(client, member.endpoint, task.revision), await read_leases(client, member.endpoint)
+        progress.begin("Reading", (await client.count(member.endpoint, revision=task.revision))[0])
+        keys = await read_keys(client, member.endpoint, task.revision, progress)
+        return keys, await read_leases(client, member.endpoint)
 
     source_keys, source_leases = await source.run(read_source)
     print(f"The source has {source_keys.count} keys and {len(source_leases)} leases. Waiting for the target.")
 
     async def read_target(member: CurrentMember) -> tuple[str, Content]:
         await _confirm_target(task, client, member)
+        progress.begin("Comparing", source_keys.count)
         content = Content(
-            keys=await read_keys(client, member.endpoint, task.revision, source_keys.page_ends),
+            keys=await read_keys(client, member.endpoint, task.revision, progress, source_keys.page_ends),
             leases=await read_leases(client, member.endpoint),
             accounts=await read_accounts(client, member.endpoint),
         )
@@ -101,5 +105,5 @@ def _differs(difference: str) -> AgentError:
 
 async def main() -> dict[str, Any]:
     """Run the task in the environment."""
-    async with open_client() as client:
-        return asdict(await verify(read_task(VerifyTask), client))
+    async with open_client() as client, served_progress() as progress:
+        return asdict(await verify(read_task(VerifyTask), client, progress))

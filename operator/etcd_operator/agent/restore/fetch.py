@@ -15,7 +15,7 @@ from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
-from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.agent.store.interface import Readable
@@ -44,6 +44,8 @@ async def fetch(store: Readable, name: str, path: Path, progress: Progress | Non
     """Download and verify the snapshot, write it to `path`, and return its manifest. Raises `AgentError`."""
     manifest = await restorable_manifest(store, name)
     partial = path.with_name(f".{path.name}.partial")
+    if progress:
+        progress.begin("Downloading", manifest.snapshot_bytes)
     try:
         with translate_store_errors("write", str(path)), partial.open("wb") as file:
             async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
@@ -66,7 +68,8 @@ async def main(path: Path) -> dict[str, Any]:
     check_node_space(path.parent, manifest.snapshot_bytes)
     write_identity(path.parent / SCRATCH_TLS)
     try:
-        return await fetch(store, name, path)
+        async with served_progress() as progress:
+            return await fetch(store, name, path, progress)
     except AgentError as error:
         # A permanent failure of the Job marks the backup as unusable. A missing or wrong key is no proof of that.
         error.retryable |= error.code is ErrorCode.DECRYPTION_KEY_MISSING

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore.space import check_quota, check_volume_space
 from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.agent.store.interface import Readable
@@ -28,7 +29,7 @@ _OPT_IN = f" To accept the copy, set snapshot.path and snapshot.allowMissingChec
 
 
 async def import_snapshot(
-    store: Readable, name: str, path: Path, options: ImportOptions, quota_bytes: int
+    store: Readable, name: str, path: Path, options: ImportOptions, quota_bytes: int, progress: Progress | None = None
 ) -> dict[str, Any]:
     """Write the database in the stored file `name` to `path`. Return the fields of a manifest that a restore needs.
 
@@ -39,7 +40,7 @@ async def import_snapshot(
     download = path.with_name("download")
     try:
         with translate_store_errors("write", str(path)):
-            sha256 = await _download(store, name, download)
+            sha256 = await _download(store, name, download, progress or Progress())
             if options.sha256 and options.sha256.lower() != sha256:
                 raise InvalidSnapshotError(
                     ErrorCode.DIGEST_MISMATCH,
@@ -55,9 +56,13 @@ async def import_snapshot(
         download.unlink(missing_ok=True)
 
 
-async def _download(store: Readable, name: str, path: Path) -> str:
-    """Download the file and return its SHA-256. Stop early if the file is not a snapshot or is too large."""
+async def _download(store: Readable, name: str, path: Path, progress: Progress) -> str:
+    """Download the file and return its SHA-256. Stop early if the file is not a snapshot or is too large.
+
+    The progress has a measure only for an uncompressed file, whose header gives its size.
+    """
     sha256, size, head = hashlib.sha256(), 0, b""
+    progress.begin("Downloading")
     with path.open("wb") as file:
         async with contextlib.aclosing(store.read(name)) as parts:
             async for part in parts:
@@ -66,6 +71,7 @@ async def _download(store: Readable, name: str, path: Path) -> str:
                 if len(head) == HEADER_BYTES:
                     database_bytes = parse_header(head).size_bytes if detect_format(head) == "raw" else 0
                     _check_space(path.parent, max(database_bytes, size + len(part)), size)
+                    progress.update(size, database_bytes)
                 await asyncio.to_thread(sha256.update, part)
                 size += await asyncio.to_thread(file.write, part)
     return sha256.hexdigest()

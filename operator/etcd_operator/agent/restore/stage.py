@@ -15,6 +15,7 @@ from typing import Any
 from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.datadir.alarms import read_fences
 from etcd_operator.agent.datadir.clean import check_directory_id, check_not_in_use
 from etcd_operator.agent.datadir.commit import commit_all
@@ -29,6 +30,8 @@ from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions
 from etcd_operator.core.snapshot.database import read_contents, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+
+BACKUP_POLL_SECONDS = 0.25
 
 
 def prepare(volume: Path, name: str) -> Path:
@@ -60,32 +63,39 @@ def prepare_copy(volume: Path, name: str, source: str) -> None:
     commit_all(volume / source)
 
 
-async def download_snapshot(volume: Path, name: str, max_revision: int | None, quota_bytes: int) -> dict[str, Any]:
+async def download_snapshot(
+    volume: Path, name: str, max_revision: int | None, quota_bytes: int, wait: bool = False
+) -> dict[str, Any]:
     """Download a backup or a snapshot file to the volume, and return its manifest. Raises `AgentError`.
 
     A snapshot above `max_revision` is not restored, because the pod's `etcdutl --bump-revision` value was computed for
     at most that revision. The operator recomputes the value from the returned manifest and replaces the pod.
+    With `wait`, the backup may not exist yet. The operator deletes the pod if it never will.
     """
     path = prepare(volume, name) / "snapshot.db"
     store, backup = open_source(os.environ), os.environ[NAME_VARIABLE]
-    manifest = None if IMPORT_VARIABLE in os.environ else await stored_manifest(store, backup)
-    if manifest is None:
-        result = await _import(store, backup, path, quota_bytes)
-        if max_revision is not None and result["revision"] > max_revision:
-            path.unlink()
-        return result
-    if max_revision is not None and manifest.revision > max_revision:
-        return manifest.to_result()
-    check_volume_space(volume, manifest.snapshot_bytes)
-    result = await fetch(store, backup, path)
-    return result | await asyncio.to_thread(_check_backup, path, quota_bytes)
+    async with served_progress() as progress:
+        manifest = None if IMPORT_VARIABLE in os.environ else await stored_manifest(store, backup)
+        while manifest is None and wait:
+            await asyncio.sleep(BACKUP_POLL_SECONDS)
+            manifest = await stored_manifest(store, backup)
+        if manifest is None:
+            result = await _import(store, backup, path, quota_bytes, progress)
+            if max_revision is not None and result["revision"] > max_revision:
+                path.unlink()
+            return result
+        if max_revision is not None and manifest.revision > max_revision:
+            return manifest.to_result()
+        check_volume_space(volume, manifest.snapshot_bytes)
+        result = await fetch(store, backup, path, progress)
+        return result | await asyncio.to_thread(_check_backup, path, quota_bytes)
 
 
-async def _import(store: Readable, name: str, path: Path, quota_bytes: int) -> dict[str, Any]:
+async def _import(store: Readable, name: str, path: Path, quota_bytes: int, progress: Progress) -> dict[str, Any]:
     """Import the file `name`. A backup name without a manifest is tried as a file too."""
     options = ImportOptions(**json.loads(os.environ.get(IMPORT_VARIABLE, "{}")))
     try:
-        return await import_snapshot(store, name, path, options, quota_bytes)
+        return await import_snapshot(store, name, path, options, quota_bytes, progress)
     except ObjectNotFoundError as error:
         message = f"Backup {name} does not exist in the store."
         if IMPORT_VARIABLE in os.environ:

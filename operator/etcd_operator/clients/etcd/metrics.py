@@ -15,6 +15,9 @@ from etcd_operator.core.etcd.model import MemberMetrics, Timings
 METRICS_TIMEOUT_SECONDS = 1.5
 #: With `metrics: extensive`, the response has a histogram for each gRPC method.
 MAX_METRICS_BYTES = 4 * 1024 * 1024
+#: The pattern admits only finite numbers that are not negative.
+_NUMBER = rb"(\d{1,20}(?:\.\d{1,30})?(?:e[+-]\d\d)?)\n"
+_RECEIVING_SNAPSHOT = re.compile(rb'\netcd_network_snapshot_receive_inflights_total\{From="[0-9a-f]{1,16}"\} [1-9]')
 
 
 async def read_metrics(addresses: Mapping[str, str]) -> dict[str, MemberMetrics]:
@@ -38,12 +41,16 @@ async def _read(session: aiohttp.ClientSession, address: str) -> MemberMetrics |
 
 
 def parse_metrics(text: bytes) -> MemberMetrics:
-    """Extract the values from Prometheus' text format. Raises ValueError if one is missing."""
+    """Extract the values from Prometheus' text format. Raises ValueError if a required one is missing."""
+    received = re.search(rb"\nprocess_network_receive_bytes_total " + _NUMBER, text)
     return MemberMetrics(
         member_id=int(_find(rb'\netcd_server_id\{server_id="([0-9a-f]{1,16})"', text), 16),
         has_leader=_number(b"etcd_server_has_leader", text) > 0,
         log_syncs=_timings(b"etcd_disk_wal_fsync_duration_seconds", text),
         database_commits=_timings(b"etcd_disk_backend_commit_duration_seconds", text),
+        is_receiving_snapshot=_RECEIVING_SNAPSHOT.search(text) is not None,
+        is_applying_snapshot=b"\netcd_server_snapshot_apply_in_progress_total 1\n" in text,
+        network_received_bytes=int(float(received[1])) if received else None,
     )
 
 
@@ -52,8 +59,7 @@ def _timings(histogram: bytes, text: bytes) -> Timings:
 
 
 def _number(name: bytes, text: bytes) -> float:
-    # The pattern admits only finite numbers that are not negative.
-    return float(_find(rb"\n" + name + rb" (\d{1,20}(?:\.\d{1,30})?(?:e[+-]\d\d)?)\n", text))
+    return float(_find(rb"\n" + name + b" " + _NUMBER, text))
 
 
 def _find(pattern: bytes, text: bytes) -> bytes:

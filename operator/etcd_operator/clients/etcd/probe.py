@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from typing import TypeVar
 
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberList, MemberProbe, MemberReport
 
@@ -23,7 +24,7 @@ T = TypeVar("T")
 #: Time limit for probing all members, including retries.
 PROBE_BUDGET_SECONDS = 4.5
 
-#: Hashing all keys may read gigabytes from disk.
+#: The limit for hashing an empty database.
 HASH_TIMEOUT_SECONDS = 60.0
 
 #: An election can finish within this time, so an older status is refreshed before its leader ID is used.
@@ -96,14 +97,20 @@ async def _append_log_entry(client: EtcdClient, endpoint: Endpoint) -> None:
         await client.alarms(endpoint, timeout=_SHORT_TIMEOUT_SECONDS)
 
 
-async def fetch_key_hashes(client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int) -> dict[str, KeyHash]:
+async def fetch_key_hashes(
+    client: EtcdClient, endpoints: Mapping[str, Endpoint], revision: int, size_bytes: int
+) -> dict[str, KeyHash]:
     """Return each member's key hash at `revision`, by name. Members that fail or time out are omitted.
+
+    Args:
+        size_bytes: The size of the largest database, which determines the timeout.
 
     Raises:
         EtcdError: A member denied access. Waiting does not help in that case.
     """
+    timeout = HASH_TIMEOUT_SECONDS + time_for_data(size_bytes).total_seconds()
     results = await asyncio.gather(
-        *(client.hash_kv(endpoint, revision, timeout=HASH_TIMEOUT_SECONDS) for endpoint in endpoints.values()),
+        *(client.hash_kv(endpoint, revision, timeout=timeout) for endpoint in endpoints.values()),
         return_exceptions=True,
     )
     for result in results:

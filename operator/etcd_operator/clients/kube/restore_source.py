@@ -8,10 +8,9 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import AnyRestore
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS, SECRETS
-from etcd_operator.clients.kube.store_pods import find_replay_source, observe_store_run
+from etcd_operator.clients.kube.store_pods import StoreRunReader, find_replay_source
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import choose_scheduled_backup, not_found_problem, restore_source_of
@@ -51,7 +50,7 @@ async def resolve_source(kube: Kube, restore: AnyRestore) -> RestoreSource | Pro
 
 
 async def search_source(
-    kube: Kube, images: AgentImage, restore: AnyRestore, cluster: EtcdCluster | None, now: datetime
+    kube: Kube, runs: StoreRunReader, restore: AnyRestore, cluster: EtcdCluster | None, now: datetime
 ) -> tuple[RestoreSource | Problem, StoreRun | None] | None:
     """Return the result of the pod that finds the latest backup or replays to a target, and its run.
 
@@ -66,7 +65,7 @@ async def search_source(
         return source, None
     else:
         search = replay_run(restore, source, cluster)
-    search = await observe_store_run(kube, images, search)
+    search = await runs.observe(search)
     return found_source(restore, search, cluster, now), search
 
 

@@ -1,6 +1,6 @@
 """Reads the pod with which a controller accesses a backup store."""
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import BackupSource
@@ -10,21 +10,38 @@ from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS
 from etcd_operator.clients.kube.warning_events import list_warnings
+from etcd_operator.clients.progress import ProgressReader
 from etcd_operator.core.backup.restorable import contents_of, not_found_problem, restore_source_of
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.continuous.replay_pod import ReplaySource
+from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import has_started
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 
-async def observe_store_run(kube: Kube, images: AgentImage, run: StoreRun) -> StoreRun:
-    """Return the run with its pod, that pod's warnings, and the agent's image."""
-    namespace = run.owner.metadata.namespace
-    pod = Pod.optional(await kube.get(PODS, namespace, run.task.name))
-    warnings = await list_warnings(kube, namespace, pod, None) if pod and not has_started(pod) else []
-    return replace(run, image=await images.name(), pod=pod, warnings=tuple(warnings))
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoreRunReader:
+    kube: Kube
+    images: AgentImage
+    progress: ProgressReader
+    operator_namespace: str
+
+    async def observe(self, run: StoreRun) -> StoreRun:
+        """Return the run with its pod, that pod's warnings and progress, and the agent's image. Raises `KubeError`."""
+        namespace = run.owner.metadata.namespace
+        pod = Pod.optional(await self.kube.get(PODS, namespace, run.task.name))
+        warnings = await list_warnings(self.kube, namespace, pod, None) if pod and not has_started(pod) else []
+        is_current = pod is not None and not pod.is_terminating and task_of(pod, Purpose.STORE) == run.task.id
+        return replace(
+            run,
+            image=await self.images.name(),
+            pod=pod,
+            warnings=tuple(warnings),
+            progress=await self.progress.measure(run.task.stages, pod) if pod and is_current else None,
+            operator_namespace=self.operator_namespace,
+        )
 
 
 async def find_replay_source(kube: Kube, namespace: str, source: RestoreFrom | BackupSource) -> ReplaySource | Problem:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.controllers.backup.observe import Observer, ProgressFetcher, fetch_progress
+from etcd_operator.controllers.backup.observe import Observer
 from etcd_operator.controllers.backup.plan.deletion import blocked, plan_deletion, remove_finalizer
 from etcd_operator.controllers.backup.plan.rules import BackupPlan, plan_backup
 from etcd_operator.controllers.backup.plan.stalls import Activity, find_stall, track_activity
@@ -48,9 +48,9 @@ class EtcdBackupController(BaseController[BackupMemory]):
     kind = "EtcdBackup"
     memory_type = BackupMemory
 
-    def __init__(self, context: Context, fetch: ProgressFetcher = fetch_progress) -> None:
+    def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._observer = Observer(context, fetch)
+        self._observer = Observer(context)
 
     async def sync_cached(self, memory: BackupMemory, raw: Manifest) -> Result | None:
         """Skip a finished backup. Any other needs uncached reads, because its result is recorded only once."""

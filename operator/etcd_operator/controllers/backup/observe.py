@@ -1,12 +1,5 @@
-"""Reads an EtcdBackup, its Job, and the objects that the Job needs.
+"""Reads an EtcdBackup, its Job, and the objects that the Job needs."""
 
-A running backup serves its progress at its pod IP. A pod that does not respond is not an error: it may have just
-started, or a NetworkPolicy may block the operator.
-"""
-
-import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 
@@ -15,35 +8,23 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.backup_users import find_backup_users
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.clients.kube.warning_events import list_warnings
-from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name
-from etcd_operator.controllers.backup.state import BackupProgress, NoProgress, Observation, is_saving
+from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, TEST_RESTORE_STAGES, job_name
+from etcd_operator.controllers.backup.state import Observation, is_saving
 from etcd_operator.core.backup.store_access import store_access
-from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
-from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod
 from etcd_operator.runtime.controller import Context
-
-#: Limits of a progress request. The timeout applies to connecting, and again to reading.
-PROGRESS_TIMEOUT_SECONDS, MAX_PROGRESS_BYTES = 1.0, 1024
-#: New progress changes the status, which triggers another reconcile. Without this cache, progress requests and status
-#: writes would alternate in a tight loop.
-PROGRESS_TTL_SECONDS = 1.0
-#: No container of a backup's pod listens on this port.
-UNUSED_PORT = 8089
-
-#: Queries the pod with the given IP address. See `fetch_progress`.
-ProgressFetcher = Callable[[str], Awaitable[BackupProgress | NoProgress]]
 
 
 class Observer:
     """Reads EtcdBackups. Safe for concurrent use."""
 
-    def __init__(self, context: Context, fetch: ProgressFetcher) -> None:
+    def __init__(self, context: Context) -> None:
         self._kube = context.kube
         self._images = context.agent_image
         self._operator_namespace = context.settings.pod_namespace
-        self._progress_cache = ProgressCache(fetch, context.clock.monotonic)
+        self._progress = context.progress
 
     async def observe(self, raw: Manifest, now: datetime) -> Observation:
         """Parse the EtcdBackup and, if it has work left, read its Job."""
@@ -68,10 +49,12 @@ class Observer:
         manifests = await self._kube.list(PODS, namespace, labels={JOB_NAME_LABEL: job.name})
         pods = sorted(map(Pod, manifests), key=lambda pod: (pod.created_at, pod.name))
         address = pods[-1].ip if purpose == "save" and pods and is_saving(pods[-1]) else ""
-        response = await self._progress_cache.get(address) if address else NoProgress.UNKNOWN
-        progress = response if isinstance(response, BackupProgress) else None
+        response = await self._progress.get(address) if address else NoProgress.UNKNOWN
+        progress = response if isinstance(response, ProgressReport) else None
         is_silent = response is NoProgress.SILENT
         observed = replace(observed, job=job, pods=tuple(pods), progress=progress, is_silent=is_silent)
+        if purpose == "save" and pods and observed.backup.spec.verify == "Restore":
+            observed = replace(observed, test_progress=await self._progress.measure(TEST_RESTORE_STAGES, pods[-1]))
         if not observed.is_waiting_for_pod:
             return observed
         # A Warning event is obsolete if the Job has created a pod since then.
@@ -106,55 +89,3 @@ class Observer:
             claim_exists=claim is not None,
             secrets=secrets,
         )
-
-
-class ProgressCache:
-    """Queries each running backup at most once per `PROGRESS_TTL_SECONDS`."""
-
-    def __init__(self, fetch: ProgressFetcher, monotonic: Callable[[], float]) -> None:
-        self._fetch = fetch
-        self._monotonic = monotonic
-        self._entries: dict[str, tuple[float, BackupProgress | NoProgress]] = {}
-
-    async def get(self, address: str) -> BackupProgress | NoProgress:
-        """Return the latest progress of the pod at this IP address."""
-        now = self._monotonic()
-        self._entries = {pod: entry for pod, entry in self._entries.items() if now - entry[0] < PROGRESS_TTL_SECONDS}
-        if address not in self._entries:
-            response = await self._fetch(address)
-            self._entries[address] = (self._monotonic(), response)
-        return self._entries[address][1]
-
-
-async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> BackupProgress | NoProgress:
-    """Query a backup pod for its progress. The result is `UNKNOWN` if it is unreachable or its response is invalid."""
-    try:
-        async with _connect(address, port) as reader:
-            try:
-                data = await asyncio.wait_for(reader.read(MAX_PROGRESS_BYTES), PROGRESS_TIMEOUT_SECONDS)
-            except TimeoutError:
-                return NoProgress.UNKNOWN if await _is_behind_proxy(address) else NoProgress.SILENT
-        response = parse_json(data, SMALL_DOCUMENT)
-        return BackupProgress(
-            phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"])
-        )
-    except (OSError, ValueError, KeyError, TypeError, OverflowError):  # TimeoutError is an OSError
-        return NoProgress.UNKNOWN
-
-
-async def _is_behind_proxy(address: str) -> bool:
-    """Whether a proxy accepts connections in the pod's place. That of a service mesh can then stay silent too."""
-    try:
-        async with _connect(address, UNUSED_PORT):
-            return True
-    except OSError:
-        return False
-
-
-@asynccontextmanager
-async def _connect(address: str, port: int) -> AsyncIterator[asyncio.StreamReader]:
-    reader, writer = await asyncio.wait_for(asyncio.open_connection(address, port), PROGRESS_TIMEOUT_SECONDS)
-    try:
-        yield reader
-    finally:
-        writer.close()

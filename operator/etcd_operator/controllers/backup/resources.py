@@ -17,7 +17,12 @@ from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
 from etcd_operator.core.backup.restore_history import cluster_id_entries
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, scratch_containers, with_scratch_folder
+from etcd_operator.core.backup.scratch_etcd import (
+    SCRATCH_FOLDER,
+    SCRATCH_RESTORE_STAGE,
+    scratch_containers,
+    with_scratch_folder,
+)
 from etcd_operator.core.backup.store_access import (
     AGENT_USER,
     ETCD_CLIENT_PATH,
@@ -30,6 +35,7 @@ from etcd_operator.core.backup.store_pod import store_container
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
+from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.protocol import (
     EXIT_PERMANENT,
     PROGRESS_PORT,
@@ -61,6 +67,11 @@ JOB_TTL_SECONDS = 3600
 
 #: The containers that run the agent, and can therefore report a permanent failure.
 _AGENT_CONTAINERS = (CONTAINER, "fetch", "compare")
+TEST_RESTORE_STAGES = (
+    Stage("fetch", "Downloading the backup", "Downloading"),
+    SCRATCH_RESTORE_STAGE,
+    Stage("compare", "Comparing the keys"),
+)
 
 
 def job_name(backup: EtcdBackup, purpose: str) -> str:

@@ -7,13 +7,13 @@ reports as its result.
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from enum import Enum, auto
 from typing import Any
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.backup.resources import CONTAINER
 from etcd_operator.core.backup.identity import stored_backup_id
+from etcd_operator.core.helper.progress import ProgressReport, TaskProgress
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import (
     START_TIMEOUT,
@@ -33,24 +33,6 @@ from etcd_operator.core.problem import sentences
 NODE_LOST_TIMEOUT = timedelta(minutes=5)
 #: A limit is needed, because users can edit a pod's annotations.
 _MAX_STALL_MESSAGE_CHARS = 500
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BackupProgress:
-    """Progress of a running backup: its phase, the snapshot bytes processed in that phase, and the total bytes."""
-
-    phase: str
-    done: int
-    total: int
-
-
-class NoProgress(Enum):
-    """Why a request for a pod's progress had no result."""
-
-    #: The pod accepted the connection but sent nothing. Its process is frozen, or blocked in a system call.
-    SILENT = auto()
-    #: The request says nothing about the process, for example because a NetworkPolicy blocked it.
-    UNKNOWN = auto()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -76,7 +58,9 @@ class Observation:
     #: The Job, and its pods from the oldest to the newest.
     job: KubeObject | None = None
     pods: tuple[Pod, ...] = ()
-    progress: BackupProgress | None = None
+    progress: ProgressReport | None = None
+    #: The progress of the test restore, while it runs.
+    test_progress: TaskProgress | None = None
     #: Whether the pod accepted the request for its progress, but did not respond.
     is_silent: bool = False
     #: Why the current attempt must be stopped for lack of progress, or "". See `plan.stalls`.

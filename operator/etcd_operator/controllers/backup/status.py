@@ -21,6 +21,7 @@ from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import START_TIMEOUT, has_failed, has_started
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, transition_events
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import Problem, sentences
 
 DELETION_BLOCKED_CONDITION = "DeletionBlocked"
@@ -165,7 +166,7 @@ def _current_activity(observed: Observation) -> tuple[str, str]:
         if progress.phase in _SETUP_PHASES:
             return BackupReason.CONNECTING, _SETUP_PHASES[progress.phase]
         reason = BackupReason.VERIFYING if progress.phase == "Verifying" else BackupReason.SAVING
-        return reason, f"{reason} the snapshot ({100 * progress.done // max(progress.total, 1)}%)."
+        return reason, f"{reason} the snapshot {format_percentage(progress.done, progress.total)}."
     if observed.failed_permanently:
         return BackupReason.FAILING, "The backup cannot be retried."
     pod = observed.pods[-1] if observed.pods else None
@@ -174,7 +175,7 @@ def _current_activity(observed: Observation) -> tuple[str, str]:
         if problem := find_pod_problem(observed):
             return problem.reason, prefix + problem.message
         if pod and observed.backup.spec.verify == "Restore" and not has_failed(pod) and last_started_container(pod):
-            return BackupReason.TESTING_RESTORE, "Running a test restore."
+            return BackupReason.TESTING_RESTORE, f"Running a test restore. {observed.test_progress or ''}".strip()
     elif _is_unobservable(observed, pod):
         return BackupReason.STARTING, (
             f"Pod {pod.name} is running, but the operator cannot read its progress on port {PROGRESS_PORT}, and stops "

@@ -23,7 +23,7 @@ class EtcdKeyRestoreController(BaseController[Memory]):
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         restore = EtcdKeyRestore.model_validate(raw)
-        observed = await observe(self._kube, self._context.agent_image, restore, self._clock.now())
+        observed = await observe(self._kube, self._context.store_runs, restore, self._clock.now())
         executor = Executor.of(self._context, memory, raw)
         if restore.is_finished:
             self._set_dependencies(memory)

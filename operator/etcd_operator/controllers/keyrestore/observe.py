@@ -6,7 +6,6 @@ from datetime import datetime
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
-from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
 from etcd_operator.clients.kube.restore_source import (
@@ -16,37 +15,37 @@ from etcd_operator.clients.kube.restore_source import (
     resolve_source,
     search_source,
 )
-from etcd_operator.clients.kube.store_pods import observe_store_run
+from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.controllers.keyrestore.resources import build_run, pod_name
 from etcd_operator.controllers.keyrestore.state import Observation, snapshot_name
 from etcd_operator.core.kube.views import Pod
 
 
-async def observe(kube: Kube, images: AgentImage, restore: EtcdKeyRestore, now: datetime) -> Observation:
+async def observe(kube: Kube, runs: StoreRunReader, restore: EtcdKeyRestore, now: datetime) -> Observation:
     """Read what the restore's phase needs. Raises `KubeError`."""
     observed = Observation(restore=restore, at=now)
     if not restore.is_finished:
-        observed = await _observe_unfinished(kube, images, observed)
+        observed = await _observe_unfinished(kube, runs, observed)
     pods = [None if observed.search else await find_search_pod(kube, restore)]
     if restore.is_finished or restore.status.phase in ("AwaitingConfirmation", "Snapshotting"):
         pods.append(Pod.optional(await kube.get(PODS, restore.metadata.namespace, pod_name(restore))))
     return replace(observed, unneeded_pods=tuple(filter(None, pods)))
 
 
-async def _observe_unfinished(kube: Kube, images: AgentImage, observed: Observation) -> Observation:
+async def _observe_unfinished(kube: Kube, runs: StoreRunReader, observed: Observation) -> Observation:
     restore, status, namespace = observed.restore, observed.restore.status, observed.restore.metadata.namespace
     raw = await kube.get(ETCDCLUSTERS, namespace, restore.spec.cluster_ref.name)
     if raw is None:
         return observed
     cluster = EtcdCluster.model_validate(raw)
     source, search = await resolve_source(kube, restore), None
-    if status.source is None and (searched := await search_source(kube, images, restore, cluster, observed.at)):
+    if status.source is None and (searched := await search_source(kube, runs, restore, cluster, observed.at)):
         source, search = searched
     identity = await read_identity(kube, restore)
     observed = replace(observed, cluster=cluster, source=source, search=search, identity=identity)
     url = cluster.status.endpoints.client if cluster.status.endpoints else None
     if status.source and url and status.phase in ("Previewing", "Restoring"):
-        run = await observe_store_run(kube, images, build_run(restore, cluster, status.source, url))
+        run = await runs.observe(build_run(restore, cluster, status.source, url))
         observed = replace(observed, run=run)
     if restore.spec.mode == "Replace" and restore.spec.confirm:
         if snapshot := await kube.get(ETCDBACKUPS, namespace, snapshot_name(restore)):

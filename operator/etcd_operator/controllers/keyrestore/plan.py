@@ -229,8 +229,8 @@ def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> Key
     if run is None or current_phase(observed) != phase:
         return _progress(phase, message)
     cause = run.describe_problem(observed.at)
-    message = sentences(message, cause and f"Pod {run.task.name} tries again. {cause}")
-    problem = Problem(reason=phase, message=message, transient=not cause, requeue_after=STORE_POD_POLL_SECONDS)
+    message = sentences(message, f"Pod {run.task.name} tries again. {cause}" if cause else str(run.progress or ""))
+    problem = Problem(reason=phase, message=message, transient=not cause, requeue_after=run.poll_seconds)
     return KeyRestorePlan(phase=phase, problem=problem, steps=run.steps())
 
 

@@ -11,7 +11,8 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.store_access import ETCD_CLIENT_PATH, StoreAccess, with_etcd_client, with_identity
-from etcd_operator.core.backup.store_pod import StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.keyspace.container import keyspace_container
 from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
@@ -22,6 +23,12 @@ from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, proxy_selector,
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods
 
 SUBCOMMAND = "restore-keys"
+_PREVIEW_STAGES = (
+    Stage(STORE_CONTAINER, "Downloading the backup", "Downloading"),
+    Stage(STORE_CONTAINER, "Reading the backup", "Reading"),
+    Stage(STORE_CONTAINER, "Reading the current keys", "Comparing"),
+)
+_WRITE_STAGE = Stage(STORE_CONTAINER, "Sending the transactions", "Writing")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,6 +101,7 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         settings=helper_settings(cluster.spec),
         access=cluster.spec.access,
         deadline_seconds=int(spec.timeout.total_seconds()),
+        stages=(*_PREVIEW_STAGES, _WRITE_STAGE) if confirmed else _PREVIEW_STAGES,
         cluster=cluster.metadata.name,
         restore=task,
         identity=spec.decryption.identity_ref.name if spec.decryption else None,

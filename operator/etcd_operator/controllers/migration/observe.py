@@ -36,7 +36,13 @@ from etcd_operator.clients.kube.resources import (
 )
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.migration.plan.rules import ACTIVE_PHASES, CHECK_PHASES
-from etcd_operator.controllers.migration.resources import attempt_name, client_secret_name, policy_name, record_name
+from etcd_operator.controllers.migration.resources import (
+    POD_STAGES,
+    attempt_name,
+    client_secret_name,
+    policy_name,
+    record_name,
+)
 from etcd_operator.controllers.migration.state import (
     PASSWORD_KEYS,
     Observation,
@@ -47,8 +53,17 @@ from etcd_operator.controllers.migration.state import (
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Login, TLSIdentity, bracket_ipv6, hex_id
+from etcd_operator.core.helper.progress import TaskProgress
 from etcd_operator.core.helper.status import has_finished, has_started
-from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, binding_namespaces, selector_labels
+from etcd_operator.core.kube.names import (
+    CLIENT_PORT,
+    CLUSTER_LABEL,
+    MANAGED_BY_LABEL,
+    MANAGER,
+    Manifest,
+    binding_namespaces,
+    selector_labels,
+)
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD
 from etcd_operator.core.networks import ALL_NETWORKS, is_allowed_address
@@ -105,7 +120,7 @@ class Observer:
         observed, secrets = await asyncio.gather(
             self._with_own_objects(observed, errors), self._read_secrets(migration, errors)
         )
-        observed = replace(observed, secrets=secrets)
+        observed = replace(observed, secrets=secrets, pod_progress=await self._read_progress(observed))
         if migration.status.phase == "Aborting" and may_be_fenced(migration.status):
             observed = await self._with_source(observed)
         # The EtcdCluster is read after the EtcdRestore. If the EtcdRestore is gone, the EtcdCluster is then recent
@@ -114,6 +129,13 @@ class Observer:
             observed = await self._with_cluster(observed)
         return replace(observed, unreadable=errors.by_object)
 
+    async def _read_progress(self, observed: Observation) -> TaskProgress | None:
+        if observed.status.phase not in POD_STAGES or observed.status.attempt is None:
+            return None
+        purpose, stages = POD_STAGES[observed.status.phase]
+        pods = observed.pods_for(purpose, observed.attempt.id)
+        return await self._context.progress.measure(stages, pods[-1]) if pods else None
+
     async def _with_cluster(self, observed: Observation) -> Observation:
         migration, phase = observed.migration, observed.status.phase
         cluster = await self._kube.get(ETCDCLUSTERS, migration.metadata.namespace, observed.cluster_name)
@@ -121,6 +143,10 @@ class Observer:
         if cluster is None or (KubeObject(cluster).is_terminating and phase in CHECK_PHASES):
             return observed
         observed = replace(observed, cluster=EtcdCluster.model_validate(cluster))
+        if phase in ("Preparing", "Copying") and observed.restore:
+            labels = {CLUSTER_LABEL: observed.cluster_name, MANAGED_BY_LABEL: MANAGER}
+            pods = await self._kube.list(PODS, migration.metadata.namespace, labels=labels)
+            observed = replace(observed, target_pods=tuple(map(Pod, pods)))
         if phase in CHECK_PHASES:
             observed = replace(observed, target_users=await self._find_target_users(migration, cluster))
         is_finished = phase in ("Completed", "Aborted") or (phase == "Switching" and migration.status.opened_at)

@@ -16,6 +16,8 @@ from etcd_operator.api.restore import EtcdRestoreSpec, RestoreFrom
 from etcd_operator.api.store import RestoreLocation, Store, VolumeStore
 from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
+from etcd_operator.core.helper.progress import Stage
+from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings, recorded_settings
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import (
@@ -28,7 +30,15 @@ from etcd_operator.core.kube.names import (
     Names,
     selector_labels,
 )
-from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
+from etcd_operator.core.kube.network_policy import (
+    allow_dns,
+    allow_from,
+    allow_object_store,
+    allow_to,
+    operator_pods,
+    pods,
+    policy_spec,
+)
 from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.migration.protocol import (
     MIGRATION_TASK_VARIABLE,
@@ -45,6 +55,14 @@ from etcd_operator.core.migration.protocol import (
 )
 
 CONTAINER = "migration"
+#: The stages of the pod for which clients wait, by the phase of the migration.
+POD_STAGES = {
+    "Copying": (Purpose.MIGRATION_COPY, (Stage(CONTAINER, "Saving the snapshot", "Saving"),)),
+    "Verifying": (
+        Purpose.MIGRATION_VERIFY,
+        (Stage(CONTAINER, "Reading the source", "Reading"), Stage(CONTAINER, "Reading the target", "Comparing")),
+    ),
+}
 #: The claim has this multiple of the database size, because the source can grow until it is fenced.
 _CLAIM_SIZE_FACTOR = 1.5
 _GIB = 2**30
@@ -133,8 +151,8 @@ class Builder:
             return recorded_settings(self.migration.metadata.annotations)
         return helper_settings(self.cluster.spec)
 
-    def pod(self, name: str, task: MigrationTask, task_id: str) -> Manifest:
-        """Build the pod for a task. `task_id` lets the controller recognize it."""
+    def pod(self, name: str, task: MigrationTask, task_id: str, node: str = "") -> Manifest:
+        """Build the pod for a task. `task_id` lets the controller recognize it, and `node` bypasses the scheduler."""
         mounts, volumes = self._secret_volumes(task)
         env = [{"name": MIGRATION_TASK_VARIABLE, "value": encode_task(task)}]
         if isinstance(task, CopyTask):
@@ -154,6 +172,7 @@ class Builder:
             "terminationGracePeriodSeconds": 1,
             "securityContext": restricted_pod(AGENT_USER),
             "volumes": volumes,
+            **({"nodeName": node} if node else {}),
         }
         metadata = self._metadata(name, "Pod")
         metadata["labels"][CLIENT_OF] = self.migration.spec.cluster_ref.name
@@ -190,7 +209,7 @@ class Builder:
             spec["storageClassName"] = storage_class
         return self._manifest("v1", "PersistentVolumeClaim", attempt_name(self.migration, attempt), spec)
 
-    def policy(self) -> Manifest | None:
+    def policy(self, operator_namespace: str) -> Manifest | None:
         """Build the pods' NetworkPolicy, or return None if the target disables NetworkPolicies.
 
         The user chooses the source's address, like that of a backup store, so `spec.access.backupsTo` limits both.
@@ -201,7 +220,8 @@ class Builder:
         members = pods(selector_labels(self.migration.spec.cluster_ref.name))
         egress = [allow_to(members, CLIENT_PORT), *allow_dns(), allow_object_store(access)]
         selector = {"matchLabels": {MIGRATION_LABEL: self.migration.metadata.name, MANAGED_BY_LABEL: MANAGER}}
-        spec = policy_spec(selector, ingress=[], egress=egress)
+        ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
+        spec = policy_spec(selector, ingress=ingress, egress=egress)
         return self._manifest("networking.k8s.io/v1", "NetworkPolicy", policy_name(self.migration), spec)
 
     def restore(self, attempt: Attempt) -> Manifest:

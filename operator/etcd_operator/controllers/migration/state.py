@@ -15,6 +15,7 @@ from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import Alarm, Endpoint, hex_id
 from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.progress import TaskProgress
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import find_condition
@@ -63,6 +64,8 @@ class Observation:
     #: The fence record (see `plan.record`), which is in `operator_namespace`. Read only during a cutover.
     record: Secret | None = field(default=None, repr=False)
     operator_namespace: str = ""
+    #: The progress of the pod for which the current phase waits, if any.
+    pod_progress: TaskProgress | None = None
     #: The Secret that replaces a deleted Secret of `spec.source`. Read only during an abort.
     replacement_secret: KubeObject | None = field(default=None, repr=False)
     #: Read only during an abort. No pod can start in a namespace that is being deleted.
@@ -71,6 +74,8 @@ class Observation:
     source_reports: tuple[TargetReport, ...] = ()
     #: This migration's pods, from the oldest to the newest.
     pods: tuple[Pod, ...] = ()
+    #: The pods of the target. Read only in the phases Preparing and Copying, once the EtcdRestore exists.
+    target_pods: tuple[Pod, ...] = ()
     #: By pod UID, when the operator last saw the pod unfinished.
     unfinished_at: Mapping[str, datetime] = field(default_factory=dict)
     #: The Warning events of the pods that have not started.
@@ -128,6 +133,10 @@ class Observation:
     def pods_for(self, purpose: Purpose, task_id: str) -> list[Pod]:
         """Return the pods of one task, including terminating ones, from the oldest to the newest."""
         return [pod for pod in self.pods if task_of(pod, purpose) == task_id]
+
+    def restore_pods(self, purpose: Purpose) -> list[Pod]:
+        """Return the target's relay or staging pods, except terminating ones."""
+        return [pod for pod in self.target_pods if task_of(pod, purpose) and not pod.is_terminating]
 
     @property
     def binding_readiness(self) -> Condition | None:

@@ -26,11 +26,11 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     attempt = status.attempt
     problem = plan.problem or _lasting_problem(status)
     description = _describe_phase(observed, status, plan)
-    message = sentences(*description, plan.waiting, plan.problem.message if plan.problem else "")
+    progress = observed.pod_progress if status.phase == observed.status.phase else None
+    message = sentences(*description, str(progress or ""), plan.waiting, plan.problem.message if plan.problem else "")
     is_lifting = status.phase == "Aborting" and may_be_fenced(status) and not status.opened_at
     # The command clears every alarm, which can include the fence of another migration.
     can_lift_by_hand = status.phase in _FENCED_PHASES or (is_lifting and not has_other_alarm(attempt))
-    has_restore = observed.restore is not None or status.phase == "Restoring"
     states = (
         _preflight_condition(status),
         _fenced_condition(status),
@@ -43,7 +43,7 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
         "deadline": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
         "lift_fence_command": lift_command(observed, status.source) if can_lift_by_hand and status.source else None,
         "binding": observed.binding.metadata.name if observed.binding and status.phase != "Aborted" else None,
-        "restore": attempt_name(migration, attempt) if attempt and has_restore else None,
+        "restore": attempt_name(migration, attempt) if attempt and observed.restore else None,
         "conditions": conditions(states, status.conditions, generation=migration.metadata.generation, at=observed.at),
     }
     if observed.unreadable:
@@ -104,7 +104,7 @@ def _describe_abort(observed: Observation, status: EtcdMigrationStatus) -> Itera
         return
     if not may_be_fenced(status):
         yield "The source's fence is lifted." if attempt.lifted_at else "The source was not fenced."
-    if status.phase == "Aborted" and observed.cluster is None and attempt.fenced_revision is not None:
+    if status.phase == "Aborted" and observed.cluster is None and attempt.copy_started_at is not None:
         yield "Retained volumes of the target may have a fenced copy. Delete them before you recreate the target."
     if status.phase == "Aborted":
         yield f"To try again, set spec.cutover to {'true' if status.cutover_allowed else 'false and then to true'}."

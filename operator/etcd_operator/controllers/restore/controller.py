@@ -32,7 +32,7 @@ class EtcdRestoreController(BaseController[Memory]):
         return Result()
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
-        observed = await observe(self._kube, self._context.agent_image, raw, self._clock.now())
+        observed = await observe(self._kube, self._context.store_runs, raw, self._clock.now())
         if observed is None:
             self._set_dependencies(memory)
             return Result()

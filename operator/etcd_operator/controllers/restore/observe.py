@@ -6,7 +6,6 @@ from datetime import datetime
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
-from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.clients.kube.restore_source import (
@@ -16,6 +15,7 @@ from etcd_operator.clients.kube.restore_source import (
     resolve_source,
     search_source,
 )
+from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
@@ -36,7 +36,7 @@ def is_finalized(restore: EtcdRestore) -> bool:
     )
 
 
-async def observe(kube: Kube, images: AgentImage, raw: Manifest, now: datetime) -> Observation | None:
+async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime) -> Observation | None:
     """Parse the restore and read its dependencies. Return None if it is finished and finalized."""
     restore = EtcdRestore.model_validate(raw)
     namespace = restore.metadata.namespace
@@ -48,7 +48,7 @@ async def observe(kube: Kube, images: AgentImage, raw: Manifest, now: datetime) 
     observed = replace(observed, cluster=EtcdCluster.model_validate(cluster) if cluster else None)
     if restore.status.source or observed.has_ended:
         observed = replace(observed, finished_search=await find_search_pod(kube, restore))
-    elif searched := await search_source(kube, images, restore, observed.cluster, now):
+    elif searched := await search_source(kube, runs, restore, observed.cluster, now):
         source, search = searched
         observed = replace(observed, source=source, search=search)
     if not (observed.request or observed.progress):

@@ -13,7 +13,6 @@ from etcd_operator.api.schedule import EtcdBackupScheduleStatus
 from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, NotFound
-from etcd_operator.clients.kube.store_pods import observe_store_run
 from etcd_operator.controllers.schedule.execute import ScheduleExecutor
 from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_recorder
 from etcd_operator.controllers.schedule.plan.recorder import (
@@ -122,7 +121,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
             with suppress(Conflict, NotFound):  # The backup changed. The next reconcile evaluates it again.
                 await executor.execute(expire_backup(observed, record, prunable))
         if observed.store_check:
-            store_check = await observe_store_run(self._kube, self._context.agent_image, observed.store_check)
+            store_check = await self._context.store_runs.observe(observed.store_check)
             observed = replace(observed, store_check=store_check)
         store_problem = await self._check_store(executor, observed)
         problems = (store_problem, *await self._record(executor, observed), pause)

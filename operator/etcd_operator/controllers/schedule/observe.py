@@ -14,7 +14,6 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDCLUSTERS, PODS, PVCS
-from etcd_operator.clients.kube.store_pods import observe_store_run
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
 from etcd_operator.controllers.schedule.plan.replay_test import find_due_test
@@ -68,7 +67,7 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
 
 
 async def _find_store_check(reader: Reader, observed: Observation) -> StoreRun | None:
-    """Return the test of the store if it is needed or still has a pod. See `observe_store_run` for its state."""
+    """Return the test of the store if it is needed or still has a pod. See `StoreRunReader` for its state."""
     schedule = observed.schedule
     task = store_check_task(schedule, observed.cluster_spec or EtcdClusterSpec())
     is_needed = not observed.is_suspended and schedule.status.checked_store != task.id
@@ -109,9 +108,7 @@ async def with_recorder(
     )
     observed = replace(observed, recorder=recorder, replay_pod=replay_pod)
     test = find_due_test(observed)
-    return replace(
-        observed, replay_test=await observe_store_run(context.kube, context.agent_image, test) if test else None
-    )
+    return replace(observed, replay_test=await context.store_runs.observe(test) if test else None)
 
 
 async def fetch_report(address: str, port: int = PROGRESS_PORT) -> RecorderReport | None:

@@ -8,11 +8,13 @@ from dataclasses import replace
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.core.backup.store_access import StoreAccess
 from etcd_operator.core.helper.pod import helper_container, loopback_tls
+from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.protocol import SCRATCH_ADDRESS, SCRATCH_SNAPSHOT, SCRATCH_TLS
 from etcd_operator.core.kube.names import Manifest
 
 SCRATCH_FOLDER = "/test-restore"
 SCRATCH_MOUNT = {"name": "test-restore", "mountPath": SCRATCH_FOLDER}
+SCRATCH_RESTORE_STAGE = Stage("restore", "Loading the backup into a temporary etcd")
 _PEER_URL = "http://localhost:2380"
 
 
@@ -51,4 +53,4 @@ def scratch_containers(cluster: EtcdClusterSpec, version: str, *flags: str) -> t
         )
 
     restore = ["etcdutl", "snapshot", "restore", f"{SCRATCH_FOLDER}/{SCRATCH_SNAPSHOT}", *member_flags]
-    return container("restore", restore), {**container("etcd", serve), "restartPolicy": "Always"}
+    return container(SCRATCH_RESTORE_STAGE.container, restore), {**container("etcd", serve), "restartPolicy": "Always"}

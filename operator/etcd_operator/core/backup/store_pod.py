@@ -12,13 +12,14 @@ from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
-from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress
+from etcd_operator.core.helper.protocol import PROGRESS_PORT, ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
 from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status, task_containers
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
-from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, policy_spec
+from etcd_operator.core.kube.network_policy import allow_dns, allow_from, allow_object_store, operator_pods, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.kube.warning_events import WarningEvent
@@ -57,6 +58,7 @@ class StoreTask:
         arguments: The agent's subcommand and its flags.
         access: That of the EtcdCluster. None leaves the pod without a NetworkPolicy.
         backup: The name of the backup that the agent reads, if it reads only one.
+        stages: Empty if the pod reports no progress.
     """
 
     name: str
@@ -66,6 +68,7 @@ class StoreTask:
     access: AccessSpec | None
     backup: str = ""
     deadline_seconds: int = _DEADLINE_SECONDS
+    stages: Sequence[Stage] = ()
 
     @property
     def id(self) -> str:
@@ -112,17 +115,21 @@ class StoreTask:
         assert self.access is not None
         return [] if self.store.volume else [*allow_dns(), allow_object_store(self.access)]
 
-    def build_policy(self, metadata: Manifest) -> Manifest | None:
-        """Build the NetworkPolicy that lets the pod reach the store, or return None if it gets none."""
+    def build_policy(self, metadata: Manifest, operator_namespace: str = "") -> Manifest | None:
+        """Build the NetworkPolicy that lets the pod reach the store, or return None if it gets none.
+
+        It also lets the operator in that namespace read the progress.
+        """
         if self.access is None or self.access.network_policy == "Disabled" or not self.egress_rules():
             return None
         labels = {**self.settings.pod_template.metadata.get("labels", {}), **purpose_labels(Purpose.STORE)}
         selector = {"matchLabels": {STORE_POD_LABEL: self.name}}
+        ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)] if self.stages else []
         return {
             "apiVersion": "networking.k8s.io/v1",
             "kind": "NetworkPolicy",
             "metadata": {**metadata, "name": self.name, "labels": labels},
-            "spec": policy_spec(selector, ingress=[], egress=self.egress_rules()),
+            "spec": policy_spec(selector, ingress=ingress, egress=self.egress_rules()),
         }
 
 
@@ -140,6 +147,13 @@ class StoreRun:
     image: str = ""
     pod: Pod | None = None
     warnings: Iterable[WarningEvent] = ()
+    progress: TaskProgress | None = None
+    operator_namespace: str = ""
+
+    @property
+    def poll_seconds(self) -> float:
+        """The seconds until the next reconcile while the pod has no result."""
+        return PROGRESS_POLL_SECONDS if self.progress else STORE_POD_POLL_SECONDS
 
     @property
     def _current_pod(self) -> Pod | None:
@@ -188,7 +202,7 @@ class StoreRun:
         pod = self.task.build_pod(
             self.image, metadata, restartPolicy="OnFailure", activeDeadlineSeconds=self.task.deadline_seconds
         )
-        policy = self.task.build_policy(metadata)
+        policy = self.task.build_policy(metadata, self.operator_namespace)
         # A policy can remain from a pod that was rejected. It must not apply to a pod with other containers.
         return ApplyPolicy(manifest=policy) if policy else _delete_policy(self.task.name), Create(manifest=pod)
 

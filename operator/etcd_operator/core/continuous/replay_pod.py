@@ -15,13 +15,13 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.scratch_etcd import (
     SCRATCH_FOLDER,
     SCRATCH_MOUNT,
+    SCRATCH_RESTORE_STAGE,
     scratch_containers,
     with_scratch_folder,
 )
 from etcd_operator.core.backup.store_access import StoreAccess, store_url, with_identity
 from etcd_operator.core.backup.store_pod import (
     STORE_CONTAINER,
-    STORE_POD_POLL_SECONDS,
     StoreRun,
     StoreTask,
     delete_store_pod,
@@ -31,7 +31,8 @@ from etcd_operator.core.backup.store_pod import (
 )
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
 from etcd_operator.core.continuous.windows import Target
-from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE, ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.progress import Stage
+from etcd_operator.core.helper.protocol import LEASES_PORT, TASK_VARIABLE, ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.compare import digest
@@ -50,6 +51,16 @@ SCRATCH_FLAGS = (
 )
 _IDLE_NOTE = (
     "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
+)
+_STAGES = (
+    Stage("fetch", "Choosing the base", "Opening"),
+    Stage("fetch", "Downloading the base", "Downloading"),
+    Stage("fetch", "Downloading the segments", "Collecting"),
+    SCRATCH_RESTORE_STAGE,
+    Stage(STORE_CONTAINER, "Starting the temporary etcd", "Opening"),
+    Stage(STORE_CONTAINER, "Applying the revisions", "Replaying"),
+    Stage(STORE_CONTAINER, "Defragmenting the result", "Defragmenting"),
+    Stage(STORE_CONTAINER, "Saving the result", "Saving"),
 )
 #: The errors that no retry and no change of the restore's other fields can correct.
 _FINAL_ERRORS = (
@@ -72,6 +83,7 @@ class ReplayPod(StoreTask):
     identity: str | None
     arguments: tuple[str, ...] = ("replay", SCRATCH_FOLDER)
     deadline_seconds: int = int(MAX_RESTORE_TIMEOUT.total_seconds())
+    stages: tuple[Stage, ...] = _STAGES
 
     @property
     def id(self) -> str:
@@ -97,7 +109,7 @@ class ReplayPod(StoreTask):
         restore, etcd = scratch_containers(self.cluster, self.replay.etcd_version, *SCRATCH_FLAGS)
         without_store = StoreAccess(env=(), mounts=(SCRATCH_MOUNT,))
         leases = store_container(without_store, image, "leases", "replay-leases", SCRATCH_FOLDER)
-        probe = {"tcpSocket": {"port": PROGRESS_PORT}, "periodSeconds": 1, "failureThreshold": 120}
+        probe = {"tcpSocket": {"port": LEASES_PORT}, "periodSeconds": 1, "failureThreshold": 120}
         return access, [
             store_container(access, image, "fetch", "replay-fetch", SCRATCH_FOLDER),
             restore,
@@ -172,11 +184,12 @@ def recovered_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     verb = "cannot replay" if cause else "is replaying"
     state = f"Pod {run.task.name} {verb} the revisions in {store_url(run.task.store)}"
     is_recent = time is not None and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS
+    may_be_waiting = is_recent and (run.progress is None or run.progress.fraction == 0)
     return Problem(
         reason=RestoreReason.WAITING_FOR_BACKUP,
-        message=sentences(state, cause or (_IDLE_NOTE if is_recent else "")),
+        message=sentences(state, cause or str(run.progress or ""), _IDLE_NOTE if may_be_waiting and not cause else ""),
         transient=not cause,
-        requeue_after=STORE_POD_POLL_SECONDS,
+        requeue_after=run.poll_seconds,
     )
 
 

@@ -249,6 +249,10 @@ class MemberMetrics:
     has_leader: bool
     log_syncs: Timings
     database_commits: Timings
+    is_receiving_snapshot: bool = False
+    is_applying_snapshot: bool = False
+    #: All bytes that the pod has received. None for etcd builds that do not report them.
+    network_received_bytes: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -7,7 +7,7 @@ An agent's termination message is `{"version": 1, "result": {...}}` or
 import json
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 
@@ -52,6 +52,14 @@ SCRATCH_TLS: Final = "tls"
 PROGRESS_PORT: Final = 8082
 #: The port on which a pod serves a backup from a volume to other nodes. See `agent.restore.relay`.
 RELAY_PORT: Final = 8083
+#: The port of the startup probe of the container that keeps a replay's leases alive. See `agent.continuous.leases`.
+LEASES_PORT: Final = 8084
+
+#: What an agent is doing. Opening checks the store, and Connecting probes the members.
+Phase = Literal[
+    "Opening", "Connecting", "Saving", "Verifying", "Downloading", "Reading", "Collecting", "Replaying",
+    "Defragmenting", "Comparing", "Writing",
+]  # fmt: skip
 
 
 class ErrorCode(StrEnum):

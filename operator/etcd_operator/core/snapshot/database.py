@@ -3,7 +3,7 @@
 import re
 import zlib
 from array import array
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import BinaryIO, Final
 
@@ -129,13 +129,16 @@ def read_writes(database: Database) -> Iterator[tuple[bytes, bool, Entry]]:
 class CurrentKeys(Mapping[bytes, KeyValue]):
     """The keys that an etcd restored from the snapshot would have. The values stay in the file until they are read.
 
-    The constructor and each lookup can raise `InvalidSnapshotError`.
+    The constructor and each lookup can raise `InvalidSnapshotError`. The constructor calls `on_progress` with the bytes
+    that it has read, and the size of the database.
     """
 
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: BinaryIO, on_progress: Callable[[int, int], None] = lambda done, total: None) -> None:
         self._file = file
         self._positions: dict[bytes, tuple[int, int]] = {}
-        for key, is_deletion, entry in read_writes(Database(file)):
+        database = Database(file)
+        for key, is_deletion, entry in read_writes(database):
+            on_progress(database.visited_bytes, database.header.size_bytes)
             if is_deletion:
                 self._positions.pop(key, None)
             else:

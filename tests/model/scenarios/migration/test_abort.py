@@ -271,7 +271,7 @@ def test_copy_is_rolled_back_after_its_restore_was_deleted() -> None:
 
 
 def test_rejected_restore_aborts_at_once() -> None:
-    world = migration_in("Restoring")
+    world = migration_in("Preparing")
     world.operator.kube.denied["create EtcdRestore"] = Forbidden(status=403, reason="Forbidden", message="quota")
     world.assert_aborted("RequestRejected")
 

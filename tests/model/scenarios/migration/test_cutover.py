@@ -4,6 +4,8 @@ import pytest
 
 from etcd_operator.api.binding import has_migration
 from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.kube.views import Pod
 from model.scenarios.builders_access import bind
 from model.scenarios.builders_migration import checked_migration, migration_in
 from model.simulator.migration_world import KUBEADM, MIGRATION, MigrationWorld
@@ -27,6 +29,38 @@ def test_cutover_records_each_phase_and_then_stays_quiet() -> None:
     assert started == ["check", "check", "copy", "leases", "verify"]
     assert world.reconcile_migration() == []
     assert world.operator.result.requeue_after is None
+
+
+def test_restore_pods_start_before_the_source_is_fenced() -> None:
+    world = migration_in("Copying", members=3)
+    assert not world.source.fences
+    (relay,) = (pod for pod in world.store.all("Pod") if task_of(Pod(pod), Purpose.RELAY))
+    staging_pods = [pod for pod in world.store.all("Pod") if task_of(Pod(pod), Purpose.RESTORE)]
+    assert [pod["status"]["phase"] for pod in staging_pods] == ["Running"] * 3
+    world.reconcile_migration()
+    (copy,) = world.pods_named("m-copy")
+    assert copy["spec"]["nodeName"] == relay["spec"]["nodeName"]
+    world.assert_completed()
+
+
+def test_restore_pod_that_cannot_start_causes_no_downtime() -> None:
+    world = checked_migration(members=3)
+    world.kubernetes.nodes.unschedulable.add("a-1-restore")
+    world.set_spec(cutover=True)
+    world.run_until(lambda: world.status.phase == "Aborting", seconds=20)
+    world.assert_aborted("DeadlineExceeded")
+    assert "migration-copy" not in world.pods.started
+
+
+def test_copy_that_is_loaded_before_the_migration_notices_is_rolled_back_by_an_abort() -> None:
+    world = migration_in("Copying")
+    world.reconcile_migration()
+    for _ in range(30):
+        world.step_target()
+    assert world.cluster is not None
+    assert (world.status.phase, world.cluster["status"]["restore"]["phase"]) == ("Copying", "Completed")
+    world.set_spec(cutover=False)
+    world.assert_aborted("Canceled")
 
 
 def test_deleting_a_completed_migration_keeps_the_fence_the_data_and_the_binding() -> None:

@@ -2,11 +2,11 @@
 
 import pytest
 
-from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from model.simulator.product.simulation import Simulation
 
 BACKUP = "EtcdBackup"
-HALF_SAVED = BackupProgress(phase="Saving", done=5, total=10)
+HALF_SAVED = ProgressReport(phase="Saving", done=5, total=10)
 
 
 @pytest.fixture(autouse=True)
@@ -25,7 +25,7 @@ def failed_pods(world: Simulation) -> int:
 
 
 @pytest.mark.parametrize("response", [NoProgress.SILENT, HALF_SAVED])
-def test_hung_attempt_is_stopped_and_retried(world: Simulation, response: BackupProgress | NoProgress) -> None:
+def test_hung_attempt_is_stopped_and_retried(world: Simulation, response: ProgressReport | NoProgress) -> None:
     world.jobs.hang_response = response
     world.user.back_up("a-1")
     world.run(11, seconds=10)
@@ -50,7 +50,7 @@ def test_backup_fails_if_every_attempt_hangs(world: Simulation) -> None:
 def test_slow_upload_is_not_stopped(world: Simulation) -> None:
     world.user.back_up("a-1")
     for done in range(10):
-        world.jobs.hang_response = BackupProgress(phase="Saving", done=done, total=10)
+        world.jobs.hang_response = ProgressReport(phase="Saving", done=done, total=10)
         world.run(2, seconds=50)
     assert failed_pods(world) == 0
 

@@ -176,7 +176,7 @@ class Replays:
             return earlier.to_result()
         with tempfile.TemporaryDirectory() as name, self._container(container, Path(name)):
             async with prepare.invalidating_on_failure(task, self._bucket):
-                await prepare.prepare(task, self._bucket, Path(name))
+                await prepare.prepare(task, self._bucket, Path(name), Progress())
                 return await self._replay(task, Path(name))
 
     @contextmanager

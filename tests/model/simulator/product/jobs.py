@@ -20,12 +20,12 @@ from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
-from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
 from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, PRUNE_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
 from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
@@ -82,7 +82,7 @@ class Jobs:
         #: How often a failing container without a Job runs before the operator sees it.
         self.attempts_per_step = 1
         #: What a hanging pod answers when the operator asks for its progress.
-        self.hang_response: BackupProgress | NoProgress = NoProgress.SILENT
+        self.hang_response: ProgressReport | NoProgress = NoProgress.SILENT
         #: Whether etcd sends snapshots, but is too slow to list its keys.
         self.key_reads_time_out = False
         #: The create revision by `put` entry. A restored key keeps the one from the snapshot that first had it.
@@ -118,7 +118,7 @@ class Jobs:
             pod["status"] = status
             self._store.touch(pod)
 
-    def progress(self, address: str) -> BackupProgress | NoProgress:
+    def progress(self, address: str) -> ProgressReport | NoProgress:
         """Answer a request for a pod's progress. A pod that does not hang ends too soon to report any."""
         return self.hang_response if self.hang else NoProgress.UNKNOWN
 

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 from pydantic import TypeAdapter
 
+from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.keyspace import restore
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -40,7 +41,7 @@ class KeyRestores:
         clock = SimpleNamespace(now=lambda zone: self.kubernetes.store.now)
         with patch.multiple(restore, datetime=clock, QUIET_SECONDS=0, SETTLE_SECONDS=0):
             endpoint = Endpoint(address=task.address)
-            return await restore.KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint).run()
+            return await restore.KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint, Progress()).run()
 
 
 class _Client:

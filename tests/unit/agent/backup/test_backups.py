@@ -40,14 +40,14 @@ from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.settings import BucketSettings
 from etcd_operator.agent.store.stream import Packer
 from etcd_operator.api.store import Store
+from etcd_operator.clients import progress as progress_client
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.controllers.backup import observe as backup_observe
-from etcd_operator.controllers.backup.observe import fetch_progress
-from etcd_operator.controllers.backup.state import BackupProgress, NoProgress
+from etcd_operator.clients.progress import fetch_progress
 from etcd_operator.core.backup.metadata import BackupManifest, KeysHash, UnreadableManifestError, manifest_name
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe, MemberReport
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.helper.protocol import (
     EXIT_PERMANENT,
     EXIT_RETRYABLE,
@@ -375,7 +375,7 @@ def test_sigterm_runs_cleanup_and_is_reported(tmp_path: Path, monkeypatch: pytes
 async def test_progress_is_served_over_tcp() -> None:
     async with await Progress(phase="Saving", done=3, total=9).serve(port=0) as server:
         port = next(item for item in server.sockets if item.family == socket.AF_INET).getsockname()[1]
-        assert await fetch_progress("127.0.0.1", port) == BackupProgress(phase="Saving", done=3, total=9)
+        assert await fetch_progress("127.0.0.1", port) == ProgressReport(phase="Saving", done=3, total=9)
     assert await fetch_progress("127.0.0.1", port) is NoProgress.UNKNOWN
 
 
@@ -387,21 +387,21 @@ async def test_silent_pod_is_distinguished_from_a_silent_proxy(
         other.bind(("127.0.0.1", 0))
         if has_proxy:
             other.listen()
-        monkeypatch.setattr(backup_observe, "UNUSED_PORT", other.getsockname()[1])
+        monkeypatch.setattr(progress_client, "UNUSED_PORT", other.getsockname()[1])
         assert await fetch_progress("127.0.0.1", frozen.getsockname()[1]) is expected
 
 
 async def test_progress_is_cached(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    answers = iter(BackupProgress(phase="Saving", done=done, total=9) for done in range(9))
+    answers = iter(ProgressReport(phase="Saving", done=done, total=9) for done in range(9))
 
-    async def ask(_: str) -> BackupProgress:
+    async def ask(_: str) -> ProgressReport:
         return next(answers)
 
-    progresses = backup_observe.ProgressCache(ask, lambda: 0.0)
+    progresses = progress_client.ProgressReader(ask, lambda: 0.0)
     assert [(await progresses.get("10.0.0.1")).done for _ in range(3)] == [0, 0, 0]  # type: ignore[union-attr]
-    monkeypatch.setattr(backup_observe, "PROGRESS_TTL_SECONDS", 0.0)
+    monkeypatch.setattr(progress_client, "PROGRESS_TTL_SECONDS", 0.0)
     assert (await progresses.get("10.0.0.1")).done == 1  # type: ignore[union-attr]
 
 

@@ -38,7 +38,7 @@ class Sources:
         self.begun: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
         self.may_end: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
 
-    async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, with_hash: bool) -> SnapshotSource:
+    async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, **_: Any) -> SnapshotSource:
         content = snapshot(cluster_id)
         return SnapshotSource(
             member="a-0",
@@ -230,6 +230,19 @@ async def test_backup_above_the_expected_revision_is_reported_without_a_download
     monkeypatch.setenv(NAME_VARIABLE, "daily")
     assert (await stage.download_snapshot(tmp_path, "restored", max_revision, 2**31))["revision"] == 7
     assert (tmp_path / "restored.staging/snapshot.db").exists() == downloaded
+
+
+async def test_staging_for_a_migration_waits_until_the_backup_exists(
+    sources: Sources, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = bucket_on(MemoryStore(), "tenant-a/")
+    monkeypatch.setattr(stage, "open_source", lambda _: store)
+    monkeypatch.setenv(NAME_VARIABLE, "daily")
+    staging = asyncio.create_task(stage.download_snapshot(tmp_path, "restored", None, 2**31, wait=True))
+    assert not (await asyncio.wait({staging}, timeout=0.05))[0]
+    sources.may_end["one"].set()
+    await begin(store, "one")
+    assert (await staging)["revision"] == 7
 
 
 async def test_save_is_retried_if_a_conflicting_manifest_cannot_be_found(

@@ -10,8 +10,8 @@ from etcd_operator.agent.backup.save import Task
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.controllers.backup.plan.preconditions import find_problem
 from etcd_operator.controllers.backup.resources import build_remove_job, build_save_job, job_name
-from etcd_operator.controllers.backup.state import BackupProgress
 from etcd_operator.controllers.backup.status import build_status, evaluate_backup, format_age
+from etcd_operator.core.helper.progress import ProgressReport
 from etcd_operator.core.helper.protocol import EXIT_PERMANENT, STORE_VARIABLE, TASK_VARIABLE
 from support.backups import (
     MEMBERS,
@@ -223,7 +223,7 @@ def test_job_name_is_unique_and_fits_label() -> None:
 
 def test_progress_is_reported_in_percent_and_bytes() -> None:
     observed = backup_observation(
-        job=job(), pods=(pod("Running"),), progress=BackupProgress(phase="Saving", done=10 << 20, total=25 << 20)
+        job=job(), pods=(pod("Running"),), progress=ProgressReport(phase="Saving", done=10 << 20, total=25 << 20)
     )
     result = build_status(observed, evaluate_backup(observed, None))
     assert (result.phase, result.message, str(result.size)) == ("Running", "Saving the snapshot (40%).", "10Mi")
@@ -232,7 +232,7 @@ def test_progress_is_reported_in_percent_and_bytes() -> None:
 @pytest.mark.parametrize(("phase", "target"), [("Opening", "store"), ("Connecting", "members")])
 def test_starting_message_names_store_or_members(phase: str, target: str) -> None:
     observed = backup_observation(
-        job=job(), pods=(pod("Running"),), progress=BackupProgress(phase=phase, done=0, total=0)
+        job=job(), pods=(pod("Running"),), progress=ProgressReport(phase=phase, done=0, total=0)
     )
     result = build_status(observed, evaluate_backup(observed, None))
     assert (result.message, result.size) == (f"Connecting to the {target}.", None)
@@ -240,7 +240,7 @@ def test_starting_message_names_store_or_members(phase: str, target: str) -> Non
 
 def test_full_size_is_reported_during_verification() -> None:
     observed = backup_observation(
-        job=job(), pods=(pod("Running"),), progress=BackupProgress(phase="Verifying", done=0, total=25 << 20)
+        job=job(), pods=(pod("Running"),), progress=ProgressReport(phase="Verifying", done=0, total=25 << 20)
     )
     result = build_status(observed, evaluate_backup(observed, None))
     assert (result.message, str(result.size)) == ("Verifying the snapshot (0%).", "25Mi")

@@ -9,9 +9,10 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.controllers.backup.plan.deletion import plan_deletion
 from etcd_operator.controllers.backup.plan.stalls import find_stall, track_activity
 from etcd_operator.controllers.backup.resources import build_save_job
-from etcd_operator.controllers.backup.state import BackupProgress, NoProgress, Observation
+from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.controllers.backup.status import evaluate_backup
 from etcd_operator.controllers.cluster.observe.consumers import is_backup_running
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER, Names
 from etcd_operator.core.kube.views import KubeObject
 from support.backups import NOW, backup_observation, cluster, job, pod, raw_backup
@@ -20,11 +21,11 @@ from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
 
 SILENT, UNKNOWN = NoProgress.SILENT, NoProgress.UNKNOWN
-OPENING = BackupProgress(phase="Opening", done=0, total=0)
-CONNECTING = BackupProgress(phase="Connecting", done=0, total=0)
-SAVING = BackupProgress(phase="Saving", done=5, total=10)
-SAVED = BackupProgress(phase="Saving", done=42, total=10)
-VERIFYING = BackupProgress(phase="Verifying", done=5, total=10)
+OPENING = ProgressReport(phase="Opening", done=0, total=0)
+CONNECTING = ProgressReport(phase="Connecting", done=0, total=0)
+SAVING = ProgressReport(phase="Saving", done=5, total=10)
+SAVED = ProgressReport(phase="Saving", done=42, total=10)
+VERIFYING = ProgressReport(phase="Verifying", done=5, total=10)
 
 
 def running(container: str = "backup") -> Observation:
@@ -33,11 +34,11 @@ def running(container: str = "backup") -> Observation:
     return backup_observation(job=job(), pods=(raw,))
 
 
-def minutes_until_stall(observed: Observation, responses: list[BackupProgress | NoProgress]) -> int | None:
+def minutes_until_stall(observed: Observation, responses: list[ProgressReport | NoProgress]) -> int | None:
     """Observe one response per minute, and repeat the last one for four hours."""
     activity = None
     for minute, response in enumerate(responses + responses[-1:] * 240):
-        progress = response if isinstance(response, BackupProgress) else None
+        progress = response if isinstance(response, ProgressReport) else None
         current = replace(observed, progress=progress, is_silent=response is SILENT)
         activity = track_activity(activity, current, 60.0 * minute)
         if find_stall(activity, current, 60.0 * minute):
@@ -62,7 +63,7 @@ def minutes_until_stall(observed: Observation, responses: list[BackupProgress | 
         ([SAVING, UNKNOWN, UNKNOWN, SILENT, UNKNOWN], None),
     ],
 )
-def test_limit_depends_on_the_phase(responses: list[BackupProgress | NoProgress], minutes: int | None) -> None:
+def test_limit_depends_on_the_phase(responses: list[ProgressReport | NoProgress], minutes: int | None) -> None:
     assert minutes_until_stall(running(), responses) == minutes
 
 

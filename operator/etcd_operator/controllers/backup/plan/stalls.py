@@ -11,14 +11,16 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from etcd_operator.controllers.backup.resources import CONTAINER
-from etcd_operator.controllers.backup.state import BackupProgress, Observation, last_started_container
+from etcd_operator.controllers.backup.state import Observation, last_started_container
+from etcd_operator.core.etcd.durations import time_for_data
+from etcd_operator.core.helper.progress import ProgressReport
 
 #: Applies while the snapshot stream may be open. It exceeds the agent's own limit for a member that sends no data.
 #: Progress is reported after each part of an upload, so a store must accept about 100 KiB/s.
 STREAM_STALL_TIMEOUT = timedelta(minutes=2)
 #: Applies to the other phases and to a deletion. It exceeds the agent's own limits for requests to etcd and the store.
 STALL_TIMEOUT = timedelta(minutes=10)
-#: The containers of a test restore report no progress. Each may run this long, plus a time for each GiB of snapshot.
+#: Most containers of a test restore report no progress. Each may run this long, plus a time for each GiB of snapshot.
 TEST_RESTORE_TIMEOUT, TEST_RESTORE_TIME_PER_GIB = timedelta(minutes=30), timedelta(hours=1)
 
 
@@ -29,7 +31,7 @@ class Activity:
     pod_uid: str
     container: str
     #: The last progress that the container reported, or None if it never did.
-    progress: BackupProgress | None = None
+    progress: ProgressReport | None = None
     #: When `progress` last changed, or else when the container was first observed.
     changed_at: float
     #: Since when every request has found the container silent. None unless the last one did.
@@ -79,13 +81,15 @@ def find_stall(activity: Activity | None, observed: Observation, now: float) -> 
     if observed.progress is None or progress is None:
         return ""  # The backup may be advancing where the operator cannot see it.
     if progress.phase == "Connecting":
-        return _describe(unchanged_for, STALL_TIMEOUT, "connecting to the members", "the members")
+        # This includes hashing the keys, which the agent limits by the size of the database.
+        limit = STALL_TIMEOUT + time_for_data(progress.total)
+        return _describe(unchanged_for, limit, "connecting to the members", "the members")
     if progress.phase == "Saving" and not _has_read_snapshot(progress):
         return _describe(unchanged_for, STREAM_STALL_TIMEOUT, "saving the snapshot", "the store and the network to it")
     return _describe(unchanged_for, STALL_TIMEOUT, "waiting for the store", "the store and the network to it")
 
 
-def _has_read_snapshot(progress: BackupProgress) -> bool:
+def _has_read_snapshot(progress: ProgressReport) -> bool:
     return progress.phase == "Verifying" or (progress.phase == "Saving" and progress.done >= progress.total)
 
 

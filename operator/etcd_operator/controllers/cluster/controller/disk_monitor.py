@@ -1,10 +1,12 @@
-"""Samples the members' metrics, which show slow disks. `state.disks` interprets the samples.
+"""Samples the members' metrics, which show slow disks, and what a member is doing that does not respond.
+
+`state.disks` and `state.snapshot_transfers` interpret the samples.
 
 The metrics of a healthy cluster are read only after clients have written to it, so an idle cluster costs nothing.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -12,8 +14,9 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.prober import Prober
 from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
 from etcd_operator.core.etcd.errors import ErrorKind
-from etcd_operator.core.etcd.model import Endpoint, MemberProbe
+from etcd_operator.core.etcd.model import Endpoint, MemberMetrics, MemberProbe
 from etcd_operator.core.kube.names import METRICS_PORT
 
 #: The shortest interval between two samples, and the fewest client writes in it.
@@ -26,6 +29,9 @@ class DiskMonitor:
     def __init__(self) -> None:
         self._disks: dict[int, Disk] = {}
         self._leaderless_ids: frozenset[int] = frozenset()
+        self._transfers: dict[int, SnapshotTransfer] = {}
+        #: By member ID, the bytes that the pod had received at its last sample without a transfer.
+        self._earlier_bytes: dict[int, int] = {}
         self._sampled_at: datetime | None = None
         self._revision: int | None = None
 
@@ -46,18 +52,32 @@ class DiskMonitor:
         self._revision = revision
         samples = (await prober.metrics({name: _metrics_address(item) for name, item in endpoints.items()})).values()
         self._leaderless_ids = frozenset(sample.member_id for sample in samples if not sample.has_leader)
+        self._track_transfers(samples)
         for sample in samples:
             if disk := self._disks.get(sample.member_id):
                 self._disks[sample.member_id] = disk.after_sample(sample, now)
         return any(disk.is_slow or disk.was_last_interval_slow for disk in self._disks.values())
+
+    def _track_transfers(self, samples: Collection[MemberMetrics]) -> None:
+        earlier, self._earlier_bytes, self._transfers = self._earlier_bytes, {}, {}
+        for sample in samples:
+            earlier_bytes = earlier.get(sample.member_id, 0)
+            if transfer := SnapshotTransfer.of(sample, earlier_bytes):
+                self._transfers[sample.member_id] = transfer
+            self._earlier_bytes[sample.member_id] = earlier_bytes if transfer else sample.network_received_bytes or 0
 
     def add_to(self, observed: Observation) -> Observation:
         """Return the observation with the disks. Only the members in the status are tracked from now on."""
         reported = _reported_disks(observed.cluster.status, observed.at)
         disks = {member_id: self._disks.get(member_id, disk) for member_id, disk in reported.items()}
         self._disks = {member_id: disk.at(observed.at) for member_id, disk in disks.items()}
-        self._leaderless_ids -= {answer.status.member_id for answer in observed.answers.values() if answer.status}
-        return replace(observed, disks=dict(self._disks), leaderless_ids=self._leaderless_ids)
+        responding_ids = {answer.status.member_id for answer in observed.answers.values() if answer.status}
+        self._leaderless_ids -= responding_ids
+        if not any(map(_has_timed_out, observed.answers.values())):
+            self._transfers = {}  # No further sample may follow.
+        return replace(
+            observed, disks=dict(self._disks), leaderless_ids=self._leaderless_ids, snapshot_transfers=self._transfers
+        )
 
 
 def _reported_disks(status: EtcdClusterStatus, now: datetime) -> dict[int, Disk]:

@@ -133,7 +133,8 @@ class MemberObserver:
         if key not in self._comparisons:
             revision = sorted(item.revision for item in reports.values())[(len(reports) - 1) // 2]
             endpoints = {name: item for name, item in self.endpoints(inventory).items() if name in reports}
-            self._comparisons[key] = (inputs, asyncio.create_task(fetch_key_hashes(self._etcd, endpoints, revision)))
+            hashing = fetch_key_hashes(self._etcd, endpoints, revision, max(item.db_size for item in reports.values()))
+            self._comparisons[key] = (inputs, asyncio.create_task(hashing))
         task = self._comparisons[key][1]
         await asyncio.wait({task}, timeout=1.0)
         if task.done() and task.exception():

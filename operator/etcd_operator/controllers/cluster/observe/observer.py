@@ -138,6 +138,7 @@ class Observer:
             backup=backup or replay.request,
             backup_problem=backup_problem or replay.problem,
             initial_replay=replay,
+            staging_progress=await self._restores.read_staging_progress(inventory.objects),
             fresh_directory_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )

@@ -3,13 +3,15 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from datetime import datetime
+from itertools import islice
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, PODS
-from etcd_operator.clients.kube.store_pods import find_replay_source, observe_store_run
+from etcd_operator.clients.kube.store_pods import find_replay_source
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import stages_of
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, LastRestore
 from etcd_operator.controllers.cluster.state.observation import InitialReplay, Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
@@ -17,12 +19,15 @@ from etcd_operator.core.backup.restorable import not_found_problem, request_for,
 from etcd_operator.core.continuous.replay_pod import recovered_source, recovery_run, replay_pod_name
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
+from etcd_operator.core.helper.progress import TaskProgress
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import Context
 
 #: How long one reconcile waits for the hash comparison.
 HASH_WAIT_SECONDS = 1.0
+#: Limits how many pods are contacted. A cluster has at most this many members.
+_MAX_STAGING_PODS = 7
 
 
 def _cluster_records(objects: Objects) -> list[ClusterRecord]:
@@ -44,7 +49,8 @@ class RestoreObserver:
         self._kube = context.kube
         self._cache = context.cache
         self._etcd = context.etcd
-        self._images = context.agent_image
+        self._store_runs = context.store_runs
+        self._progress = context.progress
         #: By cluster, the member IDs of the last hash comparison, and its task.
         self._comparisons: dict[tuple[str, str], tuple[set[int], asyncio.Task[RestoredKeys]]] = {}
 
@@ -72,11 +78,19 @@ class RestoreObserver:
             return InitialReplay(problem=source)
         spec = cluster.spec
         run = recovery_run(cluster, source, bootstrap.recovery_target, bootstrap.decryption, spec, spec.version)
-        run = await observe_store_run(self._kube, self._images, run)
+        run = await self._store_runs.observe(run)
         if isinstance(result := recovered_source(run, now), Problem):
             return InitialReplay(run=run, problem=result)
         request = request_for(result, request=BOOTSTRAP_REQUEST_ID, decryption=bootstrap.decryption)
         return InitialReplay(run=run, request=request)
+
+    async def read_staging_progress(self, objects: Objects) -> dict[str, TaskProgress]:
+        """Return the progress of the pods that write a new data directory, by pod name."""
+        pods = {name: pod for name, pod in objects.other_pods.items() if stages_of(pod) and not pod.is_terminating}
+        results = await asyncio.gather(
+            *(self._progress.measure(stages_of(pod), pod) for pod in islice(pods.values(), _MAX_STAGING_PODS))
+        )
+        return {name: progress for name, progress in zip(pods, results, strict=False) if progress}
 
     async def read_restored_keys(
         self,
@@ -111,7 +125,8 @@ class RestoreObserver:
             self.forget(*key)
             revision = min(report.revision for report in reports)
             targets = {name: endpoint for name, endpoint in endpoints().items() if name in voters}
-            self._comparisons[key] = (member_ids, asyncio.create_task(self._compare(targets, revision, restored)))
+            comparison = self._compare(targets, revision, restored, max(report.db_size for report in reports))
+            self._comparisons[key] = (member_ids, asyncio.create_task(comparison))
         task = self._comparisons[key][1]
         await asyncio.wait({task}, timeout=HASH_WAIT_SECONDS)
         if not task.done():
@@ -125,7 +140,9 @@ class RestoreObserver:
         if comparison := self._comparisons.pop((namespace, name), None):
             comparison[1].cancel()
 
-    async def _compare(self, endpoints: Mapping[str, Endpoint], revision: int, restored: LastRestore) -> RestoredKeys:
+    async def _compare(
+        self, endpoints: Mapping[str, Endpoint], revision: int, restored: LastRestore, size_bytes: int
+    ) -> RestoredKeys:
         """Hash the keys on every member, and count the keys.
 
         A member cannot commit writes while it hashes (hashByRev in server/storage/mvcc), so the members hash one at a
@@ -133,11 +150,11 @@ class RestoreObserver:
         """
         hashes: dict[str, KeyHash] = {}
         if restored.migration_fences:
-            hashes = await fetch_key_hashes(self._etcd, endpoints, revision)
+            hashes = await fetch_key_hashes(self._etcd, endpoints, revision, size_bytes)
             revisions = dict.fromkeys(hashes, restored.revision)
         else:
             for name, endpoint in endpoints.items():
-                hashes |= await fetch_key_hashes(self._etcd, {name: endpoint}, revision)
+                hashes |= await fetch_key_hashes(self._etcd, {name: endpoint}, revision, size_bytes)
             # etcdutl marked the restored revision as compacted, so the compact revision equals the restored revision.
             revisions = {name: key_hash.compact_revision for name, key_hash in hashes.items()}
         try:

@@ -6,8 +6,9 @@ StatefulSet (`Retain`).
 
 from collections.abc import Mapping
 from copy import deepcopy
+from datetime import timedelta
 
-from etcd_operator.api.cluster.spec import StorageSpec
+from etcd_operator.api.cluster.spec import EtcdClusterSpec, StorageSpec
 from etcd_operator.controllers.cluster.resources.applied import (
     AppliedCluster,
     owned_object,
@@ -15,6 +16,7 @@ from etcd_operator.controllers.cluster.resources.applied import (
     with_extra_metadata,
 )
 from etcd_operator.core.etcd.config import etcd_command
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import merge
 from etcd_operator.core.kube.names import (
@@ -41,6 +43,7 @@ from etcd_operator.core.kube.pod_template import STATEFUL_SET_LABELS, overlay_of
 ETCD_UID = 65532
 #: Readiness of a member that runs alone. It ignores a CORRUPT alarm in the data, which concerns other members.
 STANDALONE_READINESS_PATH = "/readyz?exclude=data_corruption"
+MIN_STARTUP_TIMEOUT = timedelta(minutes=10)
 
 
 def stateful_set(applied: AppliedCluster) -> Manifest:
@@ -146,22 +149,27 @@ def _etcd_container(applied: AppliedCluster) -> Manifest:
         # Exposes the cause of an exit in the pod status, so the operator does not have to read logs.
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": restricted_container(),
-        **_probes(),
+        **_probes(spec),
         "resources": dict(spec.resources),
         "volumeMounts": _volume_mounts(applied),
     }
 
 
-def _probes() -> Manifest:
+def startup_seconds(spec: EtcdClusterSpec) -> int:
+    """Return how long etcd may take to load its database and to replay its log."""
+    return int(max(MIN_STARTUP_TIMEOUT, time_for_data(spec.options.quota_backend_bytes.bytes)).total_seconds())
+
+
+def _probes(spec: EtcdClusterSpec) -> Manifest:
     """Build the probes. Startup and liveness use /livez, because /readyz would kill members during a quorum loss.
 
-    Startup may take ten minutes, because the metrics port opens only after the log is replayed.
+    Startup may take long, because the metrics port opens only after the log is replayed.
     Readiness is a linearizable read. It takes three failures, so that an election does not empty the Service.
     Liveness excludes the read check, because maintenance can block reads for minutes. The operator replaces a
     member that hangs permanently.
     """
     return {
-        "startupProbe": http_probe("metrics", "/livez", period=1, failures=600),
+        "startupProbe": http_probe("metrics", "/livez", period=1, failures=startup_seconds(spec)),
         "livenessProbe": http_probe("metrics", "/livez?exclude=serializable_read", period=5, failures=3),
         "readinessProbe": http_probe("metrics", "/readyz", period=1, failures=3),
     }

@@ -77,6 +77,7 @@ class MemberState:
         unhealthy_message: Complete sentences that explain the reason, or "" if it is healthy.
         problem: The diagnosis of its pod or volume, if any.
         maintenance: The maintenance that the status records for it, unless it has failed for another reason.
+        is_loading: It does not respond because it is loading its database, or catching up from the leader's snapshot.
     """
 
     name: str
@@ -92,6 +93,7 @@ class MemberState:
     unhealthy_message: str
     problem: Problem | None
     maintenance: Maintenance | None
+    is_loading: bool
     disk: Disk
 
     @property
@@ -271,6 +273,11 @@ class Membership:
         return sum(member.report is not None for member in self.members)
 
     @property
+    def database_bytes(self) -> int:
+        """The size of the largest database, or 0 if no member responds."""
+        return max((member.report.db_size for member in self.members if member.report), default=0)
+
+    @property
     def quorum_size(self) -> int:
         return self.voter_count // 2 + 1
 
@@ -332,6 +339,10 @@ def _evaluate_member(
     )
     if observed.is_dns_failing and problem is None and cause and pod and _may_lack_peers(pod, cause):
         cause = problem = _peers_unreachable(observed, cause.message)
+    loading = None
+    if pod and cause and cause.reason == Reason.HEALTH_CHECK_FAILED and problem is None and answer:
+        loading = _describe_loading(observed, pod, answer, list_entry)
+        cause = member_problem(Reason.POD_STARTING, loading) if loading else cause
     attempt, maintenance = defragmenting_member(observed), None
     if attempt and attempt.name == name and (cause is None or _is_defragmenting(observed, attempt, pod, answer)):
         maintenance = Maintenance(started_at=attempt.started_at, message=describe_defragmenting_member(name))
@@ -351,8 +362,25 @@ def _evaluate_member(
         unhealthy_message=cause.message if cause else "",
         problem=problem,
         maintenance=maintenance,
+        is_loading=loading is not None,
         disk=observed.disks.get(list_entry.id, Disk()) if list_entry else Disk(),
     )
+
+
+def _describe_loading(observed: Observation, pod: Pod, answer: MemberProbe, list_entry: Member | None) -> str | None:
+    """Describe the work that keeps a running member from responding, or return `None` if none is known.
+
+    etcd passes its startup probe when it has loaded its database. The kubelet limits how long that may take.
+    """
+    if observed.placement_of(pod.name).is_unavailable:
+        return None  # The container's status is out of date.
+    if transfer := observed.snapshot_transfers.get(list_entry.id) if list_entry else None:
+        reports = (other.status for other in observed.answers.values() if other.status)
+        sizes = (report.db_size for report in reports if report.member_id == report.leader_id)
+        return transfer.describe(pod.name, max(sizes, default=0))
+    if answer.status is None and not pod.container("etcd").started:
+        return f"Member {pod.name} is starting."
+    return None
 
 
 def _may_lack_peers(pod: Pod, cause: Problem) -> bool:

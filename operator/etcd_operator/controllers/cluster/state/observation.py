@@ -14,12 +14,14 @@ from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.disks import Disk
+from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Handshake, KeyHash, MemberProbe
+from etcd_operator.core.helper.progress import TaskProgress
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import DIGEST, Manifest, Names
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Workload
@@ -307,6 +309,10 @@ class Observation:
     disks: Mapping[int, Disk] = field(default_factory=dict)
     #: The IDs of the members that report no status, and whose metrics say that they have no leader.
     leaderless_ids: frozenset[int] = frozenset()
+    #: By member ID, for the members whose metrics say that they receive or load the leader's snapshot.
+    snapshot_transfers: Mapping[int, SnapshotTransfer] = field(default_factory=dict)
+    #: By pod name, for the pods that are writing a new data directory.
+    staging_progress: Mapping[str, TaskProgress] = field(default_factory=dict)
     #: Whether the members' domain does not resolve. Checked only while a pod has been unready for some time.
     is_dns_failing: bool = False
     #: The moves within `LEADER_MOVE_MEMORY`, oldest first.

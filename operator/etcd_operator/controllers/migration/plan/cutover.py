@@ -27,7 +27,6 @@ from etcd_operator.core.kube.timestamps import timestamp_or
 from etcd_operator.core.migration.protocol import CopyResult, CopyTask, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem
-from etcd_operator.core.steps import Create
 
 
 def plan_fenced_phase(observed: Observation) -> Plan:
@@ -88,9 +87,14 @@ def _describe_lost_claim(observed: Observation) -> str:
 def _plan_copying(observed: Observation) -> Plan:
     if cause := _describe_lost_claim(observed):
         return abort(observed, MigrationReason.COPY_FAILED, cause)
+    if cause := describe_restore_failure(observed):
+        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
     pods = observed.pods_for(Purpose.MIGRATION_COPY, observed.attempt.id)
     if not pods:
-        return Plan(steps=(*start_pod(observed, _copy_task(observed), observed.attempt.id), *delete_pods(observed)))
+        # The relay pod has mounted the snapshot's volume, which only one node can do at a time.
+        node = next((relay.node for relay in observed.restore_pods(Purpose.RELAY)), "")
+        start = start_pod(observed, _copy_task(observed), observed.attempt.id, node=node)
+        return Plan(steps=(*start, *delete_pods(observed)))
     pod = pods[0]
     status = helper_status(pod)
     if isinstance(status, Succeeded) and (result := decode_result(CopyResult, status.result)):
@@ -137,7 +141,8 @@ def describe_restore_failure(observed: Observation) -> str:
         return f"The restore failed: {progress.error or progress.message}"
     if observed.has_loaded_copy:
         return ""
-    if restore and (restore.metadata.deletion_timestamp or restore.status.phase == "Skipped"):
+    is_missing = restore is None and observed.status.phase != "Preparing"
+    if is_missing or (restore and (restore.metadata.deletion_timestamp or restore.status.phase == "Skipped")):
         return f"EtcdRestore {name} was deleted."
     if restore and restore.status.phase == "Failed":
         return f"The restore failed: {restore.status.message}"
@@ -158,8 +163,6 @@ def _plan_restoring(observed: Observation) -> Plan:
     if is_restored:
         return plan or enter("Switching", verification=comparison.proof)
     steps = plan.steps if plan else comparison.steps
-    if observed.restore is None and not observed.has_loaded_copy:
-        steps = (Create(manifest=observed.builder.restore(observed.attempt)), *steps)
     progress = observed.progress or (observed.restore.status if observed.restore else None)
     problem = comparison.problem
     if observed.progress and observed.progress.error:

@@ -34,13 +34,16 @@ def pod_name(observed: Observation, purpose: Purpose) -> str:
 
 
 def start_pod(
-    observed: Observation, task: MigrationTask, task_id: str, *, credentials_secret: str = ""
+    observed: Observation, task: MigrationTask, task_id: str, *, credentials_secret: str = "", node: str = ""
 ) -> tuple[Step, ...]:
-    """Create the pod for a task, after the NetworkPolicy that it may need. See `Builder` for `credentials_secret`."""
+    """Create the pod for a task, after the NetworkPolicy that it may need.
+
+    See `Builder` for `credentials_secret`. If `node` is "", the scheduler chooses.
+    """
     builder = replace(observed.builder, credentials_secret=credentials_secret)
-    create = Create(manifest=builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id))
+    create = Create(manifest=builder.pod(pod_name(observed, Purpose(task.subcommand)), task, task_id, node))
     # The unreadable object may be the target, whose spec defines the policy. The existing policy is then kept.
-    policy = None if observed.unreadable else builder.policy()
+    policy = None if observed.unreadable else builder.policy(observed.operator_namespace)
     if policy is None or (observed.policy and observed.policy.annotations.get(DIGEST) == digest(policy)):
         return (create,)
     return (ApplyPolicy(manifest=with_hash(policy)), create)

@@ -206,7 +206,7 @@ def _check_task_id(observed: Observation, task: CheckTask) -> str:
         "attempt": observed.status.attempt.id if observed.status.attempt else "",
         "secrets": {name: secret.metadata["resourceVersion"] for name, secret in observed.secrets.items()},
         "settings": settings_digest(observed.builder.settings),
-        "policy": (observed.builder.policy() or {}).get("spec"),
+        "policy": (observed.builder.policy(observed.operator_namespace) or {}).get("spec"),
     }
     return digest(inputs)
 

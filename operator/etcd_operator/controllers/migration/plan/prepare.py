@@ -1,20 +1,24 @@
 """The phase Preparing, which does every part of a cutover that is possible while the source still accepts writes.
 
-Its last step fences the empty target EtcdCluster, so that no client can write to it before the source's data arrives.
+It fences the empty target EtcdCluster, so that no client can write to it before the source's data arrives. It then
+requests the restore. The restore's pods start before the downtime, and wait for the snapshot.
 """
 
 from dataclasses import replace
 from datetime import timedelta
 
+from etcd_operator.controllers.migration.plan.cutover import describe_restore_failure
 from etcd_operator.controllers.migration.plan.helpers import instruct_binding, standby_instructions
 from etcd_operator.controllers.migration.plan.preflight import Preflight, check_control_plane, report, run_checks
 from etcd_operator.controllers.migration.plan.record import record_lift_command
 from etcd_operator.controllers.migration.plan.steps import FenceTarget, Plan, abort, enter, patch_resource
 from etcd_operator.controllers.migration.state import Observation
+from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.settings import inherited_settings_annotation
+from etcd_operator.core.helper.status import has_finished, has_started
 from etcd_operator.core.kube.names import INHERITED_SETTINGS
 from etcd_operator.core.migration.reasons import MigrationReason
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create
 
 #: The time limit of this phase. It also limits how old the check of the source can be when the source is fenced.
@@ -22,12 +26,14 @@ PREPARE_TIMEOUT = timedelta(minutes=10)
 
 
 def plan_preparing(observed: Observation) -> Plan:
-    """Check again, create the snapshot's claim and the fence record, start the node agents, and fence the target."""
+    """Check again, create the snapshot's claim and the fence record, start the node agents, and prepare the target."""
     preflight = run_checks(observed)
     plan = _find_blocker(observed, preflight) or _prepare(observed, preflight)
     if observed.at >= observed.attempt.started_at + PREPARE_TIMEOUT and plan.changes.get("phase") != "Aborting":
         message = f"The preparation did not finish within {PREPARE_TIMEOUT.seconds // 60} minutes."
-        plan = abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.waiting)
+        plan = abort(
+            observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.problem.message if plan.problem else plan.waiting
+        )
     changes = report(observed, preflight)
     if preflight.source is None and not plan.changes:
         # Keep the source that the user has reviewed, to compare it with the new result.
@@ -69,7 +75,8 @@ def _prepare(observed: Observation, preflight: Preflight) -> Plan:
     if steps := record_lift_command(observed, preflight.source):
         return Plan(steps=steps)
     plan = _record_settings(observed) or _start_node_agents(observed, preflight.source.cluster_id)
-    return plan or _fence_target(observed)
+    plan = plan or _fence_target(observed) or _start_restore(observed)
+    return plan or enter("Copying", attempt=observed.attempt.model_copy(update={"copy_started_at": observed.at}))
 
 
 def _record_settings(observed: Observation) -> Plan | None:
@@ -98,8 +105,8 @@ def _start_node_agents(observed: Observation, source_cluster_id: str) -> Plan | 
     return None
 
 
-def _fence_target(observed: Observation) -> Plan:
-    """Fence the target, then enter Copying. By then, the checks have found the fenced target still empty."""
+def _fence_target(observed: Observation) -> Plan | None:
+    """Fence the target. Return None once the checks have found the fenced target still empty."""
     assert observed.cluster is not None
     assert observed.target is not None
     attempt = observed.attempt
@@ -113,4 +120,20 @@ def _fence_target(observed: Observation) -> Plan:
         return Plan(
             steps=(FenceTarget(endpoint=observed.target.endpoint, fence=observed.fence),), waiting="Fencing the target."
         )
-    return enter("Copying", attempt=attempt.model_copy(update={"copy_started_at": observed.at}))
+    return None
+
+
+def _start_restore(observed: Observation) -> Plan | None:
+    """Request the restore, and wait until a pod on each member's volume is ready to download the snapshot."""
+    assert observed.cluster is not None
+    if cause := describe_restore_failure(observed):
+        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
+    waiting = "Starting the pods that load the snapshot into the target."
+    if observed.restore is None:
+        return Plan(steps=(Create(manifest=observed.builder.restore(observed.attempt)),), waiting=waiting)
+    if observed.progress and observed.progress.error:
+        return Plan(
+            waiting=waiting, problem=Problem(reason=MigrationReason.RESTORE_FAILED, message=observed.progress.error)
+        )
+    started = [pod for pod in observed.restore_pods(Purpose.RESTORE) if has_started(pod) and not has_finished(pod)]
+    return Plan(waiting=waiting) if len(started) < len(observed.member_urls) else None

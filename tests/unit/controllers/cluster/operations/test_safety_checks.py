@@ -69,7 +69,7 @@ def test_terminating_member_blocks_rollout_even_if_responsive() -> None:
     plan = plan_for(observed)
     assert plan.steps == ()
     assert plan.waiting.endswith(
-        "(0 of 3 done). The spec changed (spec.options.snapshotCount). "
+        "0 of 3 are done (0%). The spec changed (spec.options.snapshotCount). "
         "Waiting for a-1 to become ready. Pod a-1 is terminating."
     )
 

@@ -104,10 +104,14 @@ def test_members_that_ran_3_5_restart_on_3_6_once_more_before_3_7() -> None:
     observed = with_versions(from_3_5(), "3.6.16", "3.6.0")
     message = describe_rolling_restart(make_state(observed))
     assert message is not None
-    assert "(0 of 3 done). The members first restart on 3.6.16, because 3.7.3 cannot read logs of 3.5.35" in message
+    assert (
+        "0 of 3 are done (0%). The members first restart on 3.6.16, because 3.7.3 cannot read logs of 3.5.35" in message
+    )
     observed = simulate_rollout(observed, "3.6.16", "3.6.0")
     assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.6.16", None)
-    assert "(0 of 3 done). The spec changed (spec.version)." in (describe_rolling_restart(make_state(observed)) or "")
+    assert "0 of 3 are done (0%). The spec changed (spec.version)." in (
+        describe_rolling_restart(make_state(observed)) or ""
+    )
     observed = simulate_rollout(observed, "3.7.3", "3.6.0")
     assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.7.3", None)
     assert plan_for(observed).rule == "steady_state"
@@ -140,7 +144,7 @@ def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     step = only_step(observed)
     assert isinstance(step, FillLog)
     assert (step.via_member, step.entries) == ("a-1", UPGRADE_SNAPSHOT_ENTRIES + 1)
-    assert "(3 of 3 done). The members first restart on 3.6.16" in (
+    assert "3 of 3 are done (99%). The members first restart on 3.6.16" in (
         describe_rolling_restart(make_state(observed)) or ""
     )
     late = applied_up_to(observed, applied.log_index, "a-0", "a-1")

@@ -15,6 +15,7 @@ from etcd_operator.controllers.cluster.operations.defragmentation.nospace import
 )
 from etcd_operator.controllers.cluster.operations.defragmentation.runs import (
     defragmentation_status,
+    describe_percentage,
     has_unwatched_blocker,
     running_defragmentation,
 )
@@ -44,7 +45,8 @@ def _reports(state: ClusterState) -> Iterator[Report]:
         yield Report(ReportKind.WARNING, Reason.QUOTA_NEARLY_FULL, message)
     run = running_defragmentation(state)
     if len(state.membership.members) >= MIN_MEMBERS_FOR_ROUTINE_RUN and (run or _awaits_last_pod(state)):
-        yield Report(ReportKind.ROUTINE, Reason.DEFRAGMENTING, "A defragmentation is in progress.")
+        percentage = describe_percentage(state, run.remaining_members if run else ())
+        yield Report(ReportKind.ROUTINE, Reason.DEFRAGMENTING, f"A defragmentation is in progress {percentage}.")
     for member in state.membership.members:
         if member.healthy and run and run.current_member and run.current_member.name == member.name:
             # Report it in advance. The reconcile that sends the request blocks until the request ends.

@@ -29,6 +29,7 @@ from etcd_operator.controllers.cluster.state.records.volumes import old_data
 from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS
 from etcd_operator.core.etcd.options import minor_number, version_number
+from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import sentences
 
 #: By minor version, the first release in which a member can safely receive a snapshot during its defragmentation.
@@ -150,8 +151,15 @@ def _choose_member(state: ClusterState, run: DefragmentationRun) -> Defragmentat
     attempt = run.current_member
     if attempt is None or attempt.name != member.name:
         attempt = _new_attempt(member, state.observed.at)
-    message = sentences(f"Defragmenting {member.name}.", _CAUSES[run.trigger])
+    percentage = describe_percentage(state, run.remaining_members)
+    message = sentences(f"Defragmenting {member.name} {percentage}.", _CAUSES[run.trigger])
     return run.model_copy(update={"current_member": attempt, "message": message})
+
+
+def describe_percentage(state: ClusterState, remaining_members: tuple[str, ...]) -> str:
+    """Return the share of the members that need no more work. etcd reports no progress within a member."""
+    total = len(state.membership.members)
+    return format_percentage(total - len(remaining_members), total)
 
 
 def _new_attempt(member: MemberState, now: datetime) -> DefragmentingMember:

@@ -24,6 +24,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES
+from etcd_operator.core.etcd.durations import time_for_data
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
 CHECKPOINTS_PER_GRACE_PERIOD, MIN_CHECKPOINT_INTERVAL = 10, timedelta(seconds=2)
@@ -96,7 +97,8 @@ def unhealthy_duration(state: ClusterState, member: MemberState) -> timedelta:
 def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | None:
     """Return when the member is remediated unless it recovers, or `None` if no remediation applies.
 
-    A new process or pod always gets half of the grace period. A learner first gets the time to catch up.
+    A new process or pod always gets half of the grace period. A learner first gets the time to catch up, and a
+    member that is loading data gets the time for that. So does a restored member, which compacts and hashes its keys.
     """
     period, grace_period = unhealthy_period(state, member), state.observed.cluster.spec.healing.grace_period
     remediation = choose_remediation(state, member) if period and state.membership.confirmed else None
@@ -111,6 +113,9 @@ def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | N
     times = [period.since + (delay if remediation is Remediation.RESTART else grace_period)]
     if started_at:
         times.append(started_at + STARTUP_GRACE_PERIOD)
+    restored = state.applied.restored
+    if member.role == "Voter" and (member.is_loading or (restored and restored.phase == "Starting")):
+        times[0] += time_for_data(state.membership.database_bytes)
     if remediation is Remediation.RESTART and started_at:
         times.append(started_at + startup + delay)
     if remediation is Remediation.REPLACE and member.active_pod:

@@ -34,6 +34,7 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor, minor_number
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import sentences
 
 #: Problems that suggest that a joining member read an outdated configuration file, or none.
@@ -428,6 +429,8 @@ def lacks_voters_to_add_member(state: ClusterState) -> bool:
 
 
 def _describe_learner(state: ClusterState, learner: MemberState) -> str:
+    if learner.unhealthy_reason == Reason.HEALTH_CHECK_FAILED and not is_stuck_learner(state, learner):
+        return f"Learner {learner.name} is joining. It responds when it has the leader's data."
     if not learner.healthy:
         return learner.unhealthy_message
     leader = state.membership.leader
@@ -438,6 +441,5 @@ def _describe_learner(state: ClusterState, learner: MemberState) -> str:
     if state.membership.is_caught_up(learner):
         return f"Learner {learner.name} is in sync."
     # Round down to a multiple of 10%, so that the status is not written for every entry.
-    return (
-        f"Learner {learner.name} is {report.raft_applied_index * 10 // max(leader_report.raft_index, 1) * 10}% in sync."
-    )
+    tenths = report.raft_applied_index * 10 // max(leader_report.raft_index, 1)
+    return f"Learner {learner.name} is catching up {format_percentage(tenths, 10)}."

@@ -8,10 +8,11 @@ from datetime import timedelta
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import POD_CREATION_TIMEOUT, MemberState, is_termination_overdue
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.kube.names import BOOTSTRAP_GUARD
 
-#: The time limit for an empty database, and the lowest expected rate of a snapshot transfer.
-MIN_JOIN_TIMEOUT, MIN_SNAPSHOT_BYTES_PER_SECOND = timedelta(seconds=60), 4 * 2**20
+#: The time limit for an empty database.
+MIN_JOIN_TIMEOUT = timedelta(seconds=60)
 #: How long a pod may take to start etcd if Kubernetes reports no problem. This includes the pull of the image.
 POD_START_TIMEOUT = timedelta(minutes=5)
 
@@ -35,6 +36,4 @@ def is_stuck_learner(state: ClusterState, member: MemberState) -> bool:
 
 def join_timeout(state: ClusterState) -> timedelta:
     """Return how long after its start a learner must have caught up."""
-    size = max((member.report.db_size for member in state.membership.members if member.report), default=0)
-    # Whole minutes keep the deadline in the status from changing with every write.
-    return MIN_JOIN_TIMEOUT + timedelta(minutes=size // (60 * MIN_SNAPSHOT_BYTES_PER_SECOND))
+    return MIN_JOIN_TIMEOUT + time_for_data(state.membership.database_bytes)

@@ -35,6 +35,7 @@ from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import has_failed, helper_status
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.problem import sentences
 
 #: The minimum age of a failed pod before it is replaced.
 RETRY_INTERVAL = timedelta(seconds=30)
@@ -103,7 +104,8 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
         )
     problem = diagnose_helper_pod(state, recovery.member, pod)
     if not problem:
-        return Plan(waiting=_describe_stage(recovery))
+        progress = state.observed.staging_progress.get(pod.name)
+        return Plan(waiting=sentences(_describe_stage(recovery), str(progress or "")))
     message = (
         f"{_describe_stage(recovery)} {problem} Changes to the storage settings apply only after the recovery. "
         "To finish without the bump, set spec.recovery.skipRevisionBump to true and restart all "

@@ -153,6 +153,8 @@ def _is_expected_back(state: ClusterState, voter: MemberState) -> bool:
         return False
     if voter.problem:
         return voter.has_problem(*_REPAIRABLE_REASONS)
+    if voter.is_loading:
+        return True
     pod, now = voter.active_pod, state.observed.at
     return pod is not None and now - (voter.started_at(now) or pod.created_at) < MEMBER_START_TIMEOUT
 

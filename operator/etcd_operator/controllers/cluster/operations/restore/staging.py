@@ -168,7 +168,17 @@ def describe_staging(state: ClusterState, restore: PendingRestore, volumes: list
         progress = "looking for the member with the latest data"
     blockers = (describe_relay_problem(state), describe_cutover_blocker(state))
     warning = f"Some pre-restore data cannot be read. {restore.problem}" if restore.problem else ""
-    return sentences(f"{operation}: {progress}.", *problems, *blockers, warning)
+    return sentences(f"{operation}: {progress}.", _describe_activity(state, volumes), *problems, *blockers, warning)
+
+
+def _describe_activity(state: ClusterState, volumes: list[StagingVolume]) -> str | None:
+    """Return the activity of the slowest pod, and the progress of all volumes together."""
+    reported = (state.observed.staging_progress.get(volume.pod.name) for volume in volumes if volume.pod)
+    running = list(filter(None, reported))
+    if not running:
+        return None
+    done = sum(volume.done for volume in volumes) + sum(progress.fraction for progress in running)
+    return str(replace(min(running), fraction=done / len(volumes)))
 
 
 def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[StagingVolume]) -> Plan:

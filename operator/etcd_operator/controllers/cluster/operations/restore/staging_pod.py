@@ -21,13 +21,16 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import (
 )
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
-from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
+from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH, startup_seconds
 from etcd_operator.core.backup.store_access import StoreAccess
 from etcd_operator.core.etcd.config import MAX_LEARNERS, etcd_command
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.helper.pod import Purpose, helper_pod, loopback_tls
+from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.protocol import STAGING_SUFFIX
+from etcd_operator.core.helper.status import task_containers
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.views import Pod
 
 #: Downloads the backup and reports the values of its manifest on exit.
 FETCH_CONTAINER = "fetch"
@@ -39,6 +42,15 @@ RESTORE_CONTAINER = "restore"
 FINISH_CONTAINER = "finish"
 #: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
 _CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
+_FINAL_STAGES = (
+    Stage(RESTORE_CONTAINER, "Building the data directory"),
+    Stage(FINISH_CONTAINER, "Flushing the data to disk"),
+)
+_BACKUP_STAGES = (Stage(FETCH_CONTAINER, "Downloading the backup", "Downloading"), *_FINAL_STAGES)
+#: A migration starts its pods before its snapshot exists, so that their start adds no downtime.
+_WAIT_FLAG = "--wait"
+_MIGRATION_STAGES = (Stage(FETCH_CONTAINER, "Waiting for the snapshot", "Opening"), *_BACKUP_STAGES)
+_COPY_STAGES = (Stage("prepare", "Checking the data directory"), Stage("save", "Copying the data"), *_FINAL_STAGES)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -57,6 +69,14 @@ class StagingTarget:
     marker: str
 
 
+def stages_of(pod: Pod) -> tuple[Stage, ...]:
+    """Return the stages of a pod that writes a new data directory, or () for any other pod."""
+    if any(_WAIT_FLAG in container.get("command", ()) for container in pod.spec.get("initContainers", ())):
+        return _MIGRATION_STAGES
+    containers = {status.name for status in task_containers(pod)}
+    return next((stages for stages in (_BACKUP_STAGES, _COPY_STAGES) if stages[0].container in containers), ())
+
+
 def build_staging_pod(
     applied: AppliedCluster,
     restore: PendingRestore,
@@ -71,8 +91,8 @@ def build_staging_pod(
     quota only after the restore.
     """
     quota_bytes = max(applied.spec.options.quota_backend_bytes.bytes, requested_quota_bytes)
-    limit = [] if restore.for_migration else [f"--max-revision={restore.max_source_revision}"]
-    fetch = _stage_container(applied, restore, target.image, FETCH_CONTAINER, "stage-fetch", *limit)
+    flags = [_WAIT_FLAG] if restore.for_migration else [f"--max-revision={restore.max_source_revision}"]
+    fetch = _stage_container(applied, restore, target.image, FETCH_CONTAINER, "stage-fetch", *flags)
     fetch["command"].append(f"--quota-bytes={quota_bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
@@ -213,7 +233,7 @@ def _standalone_etcd(applied: AppliedCluster, directory: str, tls: str) -> Manif
         "httpGet": {"path": STANDALONE_READINESS_PATH, "port": _HEALTH_PORT},
         "periodSeconds": 1,
         "timeoutSeconds": 2,
-        "failureThreshold": 600,
+        "failureThreshold": startup_seconds(applied.spec),
     }
     container = volume_etcd_container(applied, SOURCE_CONTAINER, command)
     return {**container, "restartPolicy": "Always", "startupProbe": probe}

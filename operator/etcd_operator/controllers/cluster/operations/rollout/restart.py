@@ -39,6 +39,7 @@ from etcd_operator.controllers.cluster.state.restarts import members_to_restart
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import TEMPLATE_HASH
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import sentences
 
 #: How long an updated member must run after it was killed for lack of memory, before the next member is updated.
@@ -274,7 +275,7 @@ def describe_rolling_restart(state: ClusterState) -> str | None:
     unready_members = [member for member in members if member not in pending_members and is_restarting(state, member)]
     if not is_restarting_members(state):
         return None
-    message = _restart_summary(state, f"{len(members) - len(pending_members) - len(unready_members)} of {len(members)}")
+    message = _restart_summary(state, len(members) - len(pending_members) - len(unready_members), len(members))
     if state.applied.log_index and not pending_members and not unready_members:
         return f"{message} Waiting until each member has saved a Raft snapshot, which the upgrade requires."
     if unready_members:
@@ -294,12 +295,13 @@ def _describe_delay(member: MemberState) -> str:
     return member.unready_message if has_failing_sidecar else member.unhealthy_message
 
 
-def _restart_summary(state: ClusterState, done: str) -> str:
+def _restart_summary(state: ClusterState, done: int, total: int) -> str:
+    percentage = format_percentage(done, total)
     applied, rotating_ca = state.applied, state.rotating_ca
     if rotating_ca is None or applied.is_rolling_out or _is_revoking(state):
-        return f"Restarting members ({done} done). {describe_restart_cause(state)}"
+        return f"Restarting members: {done} of {total} are done {percentage}. {describe_restart_cause(state)}"
     purpose = "trust the new CA" if rotating_ca.phase is Phase.TRUST else "stop trusting the old CA"
-    return f"Rotating the {rotating_ca.side} CA. {done} members have restarted to {purpose}."
+    return f"Rotating the {rotating_ca.side} CA. {done} of {total} members have restarted to {purpose} {percentage}."
 
 
 def is_restarting(state: ClusterState, member: MemberState) -> bool:

@@ -180,13 +180,13 @@ def test_timeout_is_a_failure_only_if_the_file_did_not_shrink() -> None:
     result = RequestResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
     observed = replace(observed, last_result=result)
     assert outcome(observed).startswith("Failed: Defragmenting a-1 freed no space")
-    assert outcome(with_reports(observed, "a-1", db_size=500 * MI)).startswith("Running: Defragmenting a-2.")
+    assert outcome(with_reports(observed, "a-1", db_size=500 * MI)).startswith("Running: Defragmenting a-2 (33%).")
 
 
 def test_timeout_is_a_success_if_the_file_was_already_compact() -> None:
     observed = with_reported_status(with_request(cluster(1000, 990)))
     result = RequestResult(attempt=only_step(observed).attempt, error=EtcdError(ErrorKind.TIMEOUT, "timed out"))
-    assert outcome(replace(observed, last_result=result)).startswith("Running: Defragmenting a-2.")
+    assert outcome(replace(observed, last_result=result)).startswith("Running: Defragmenting a-2 (33%).")
 
 
 def test_timeout_means_defragmenting_only_without_evidence_of_the_end() -> None:

@@ -224,7 +224,7 @@ def test_lagging_learner_is_not_promoted() -> None:
         )
     plan = plan_for(observed)
     assert plan.steps == ()
-    assert "Learner a-3 is 0% in sync" in plan.waiting
+    assert "Learner a-3 is catching up (0%)" in plan.waiting
 
 
 def _status_at_index(answered: MemberProbe, index: int) -> Any:

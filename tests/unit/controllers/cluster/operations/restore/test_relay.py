@@ -9,6 +9,7 @@ import pytest
 
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.warning_events import WarningEvent
 from support.builders import NOW, live, observation, with_object, with_spec, without
@@ -92,7 +93,8 @@ def test_network_policy_connects_staging_pods_and_relay() -> None:
         labels = peer["podSelector"]["matchLabels"].items()
         return sorted(name for name, pod in objects.other_pods.items() if labels <= pod.labels.items())
 
-    (ingress,) = policy["ingress"]
+    ingress, from_operator = policy["ingress"]
+    assert from_operator["ports"] == [{"protocol": "TCP", "port": PROGRESS_PORT}]
     assert selected(*ingress["from"]) == list(STAGING_PODS)
     assert selected(*policy["egress"][0]["to"]) == [RELAY]
     (purposes,) = policy["podSelector"]["matchExpressions"]

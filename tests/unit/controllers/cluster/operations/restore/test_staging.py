@@ -9,6 +9,7 @@ import pytest
 
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, CheckApply, Delete
 from etcd_operator.controllers.cluster.operations.order import derive_state
 from etcd_operator.controllers.cluster.operations.restore.request import (
@@ -27,6 +28,7 @@ from etcd_operator.controllers.cluster.state.records.volumes import volume_annot
 from etcd_operator.core.backup.restorable import not_found_problem
 from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.etcd.model import KeyHash
+from etcd_operator.core.helper.progress import ProgressReport
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.timestamps import timestamp
@@ -45,6 +47,7 @@ from support.builders import (
     with_object,
     with_spec,
 )
+from support.fakes.context import make_context
 from support.helpers import agent_error, agent_result
 from support.merge_patch import merged
 from support.plans import plan_for
@@ -128,6 +131,23 @@ def test_cluster_without_restore_is_in_steady_state() -> None:
 
 
 # --- staging ----------------------------------------------------------------------------------------------------------
+
+
+async def test_status_has_the_progress_of_all_volumes_and_the_activity_of_the_slowest() -> None:
+    async def fetch_progress(address: str) -> ProgressReport:
+        return ProgressReport(phase="Downloading", done=int(address[-1]), total=4)
+
+    observed = with_pod_result(staging_in_progress(), "a-0-restore", agent_result(FETCH_RESULT))
+    for number in (1, 2):
+        fetch = {"name": "fetch", "state": {"running": {}}}
+        status = {"phase": "Pending", "podIP": f"10.0.0.{number}", "initContainerStatuses": [fetch]}
+        pod = observed.objects.other_pods[f"a-{number}-restore"]
+        observed = with_object(observed, "other_pods", {**pod.raw, "status": status})
+    observer = RestoreObserver(make_context(None, fetch_progress=fetch_progress))
+    pods = {name: pod for name, pod in observed.objects.other_pods.items() if pod.ip}
+    reported = await observer.read_staging_progress(replace(observed.objects, other_pods=pods))
+    message = progress(replace(observed, staging_progress=reported)).message
+    assert message == "Restoring: 1 of 3 volumes are staged. Downloading the backup (41%)."
 
 
 def test_no_defragmentation_during_staging() -> None:

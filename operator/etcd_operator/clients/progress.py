@@ -1,0 +1,88 @@
+"""Reads the progress that helper pods serve at their IP addresses.
+
+A pod that does not respond is not an error: it may have just started, or a NetworkPolicy may block the operator.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+
+from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
+from etcd_operator.core.helper.progress import (
+    NoProgress,
+    ProgressReport,
+    Stage,
+    TaskProgress,
+    is_reporting,
+    measure_progress,
+)
+from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.kube.views import Pod
+
+#: Limits of a progress request. The timeout applies to connecting, and again to reading.
+PROGRESS_TIMEOUT_SECONDS, MAX_PROGRESS_BYTES = 1.0, 1024
+#: New progress changes the status, which triggers another reconcile. Without this cache, progress requests and status
+#: writes would alternate in a tight loop.
+PROGRESS_TTL_SECONDS = 1.0
+#: No container of a helper pod listens on this port.
+UNUSED_PORT = 8089
+
+#: Queries the pod with the given IP address. See `fetch_progress`.
+ProgressFetcher = Callable[[str], Awaitable[ProgressReport | NoProgress]]
+
+
+class ProgressReader:
+    """Queries each pod at most once per `PROGRESS_TTL_SECONDS`. No method raises an error."""
+
+    def __init__(self, fetch: ProgressFetcher, monotonic: Callable[[], float]) -> None:
+        self._fetch = fetch
+        self._monotonic = monotonic
+        self._entries: dict[str, tuple[float, ProgressReport | NoProgress]] = {}
+
+    async def get(self, address: str) -> ProgressReport | NoProgress:
+        """Return the latest report of the pod at this IP address."""
+        now = self._monotonic()
+        self._entries = {pod: entry for pod, entry in self._entries.items() if now - entry[0] < PROGRESS_TTL_SECONDS}
+        if address not in self._entries:
+            response = await self._fetch(address)
+            self._entries[address] = (self._monotonic(), response)
+        return self._entries[address][1]
+
+    async def measure(self, stages: Sequence[Stage], pod: Pod) -> TaskProgress | None:
+        """Return the progress of a pod's task. See `measure_progress`."""
+        report = await self.get(pod.ip) if is_reporting(stages, pod) else None
+        return measure_progress(stages, pod, report if isinstance(report, ProgressReport) else None)
+
+
+async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> ProgressReport | NoProgress:
+    """Query a pod for its progress. The result is `UNKNOWN` if it is unreachable or its response is invalid."""
+    try:
+        async with _connect(address, port) as reader:
+            try:
+                data = await asyncio.wait_for(reader.read(MAX_PROGRESS_BYTES), PROGRESS_TIMEOUT_SECONDS)
+            except TimeoutError:
+                return NoProgress.UNKNOWN if await _is_behind_proxy(address) else NoProgress.SILENT
+        response = parse_json(data, SMALL_DOCUMENT)
+        return ProgressReport(
+            phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"])
+        )
+    except (OSError, ValueError, KeyError, TypeError, OverflowError):  # TimeoutError is an OSError
+        return NoProgress.UNKNOWN
+
+
+async def _is_behind_proxy(address: str) -> bool:
+    """Whether a proxy accepts connections in the pod's place. That of a service mesh can then stay silent too."""
+    try:
+        async with _connect(address, UNUSED_PORT):
+            return True
+    except OSError:
+        return False
+
+
+@asynccontextmanager
+async def _connect(address: str, port: int) -> AsyncIterator[asyncio.StreamReader]:
+    reader, writer = await asyncio.wait_for(asyncio.open_connection(address, port), PROGRESS_TIMEOUT_SECONDS)
+    try:
+        yield reader
+    finally:
+        writer.close()
