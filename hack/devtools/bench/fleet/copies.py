@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from devtools.bench.fleet.digests import Digests, Secrets
+from devtools.bench.fleet.tenants import Tenant
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import CLIENT_PORT
 from localcluster.host.addresses import SERVICES
@@ -58,10 +59,18 @@ class Original:
     service_ip: str
     secrets: Secrets
     digests: Digests
+    tenant: Tenant
+    client_secret: str
     stored: Mapping[bytes, bytes]
 
+    def compute_digests(self, namespace: str, uid: str, secrets: Secrets) -> list[str]:
+        """Return the hashes in a copy with this namespace, EtcdCluster UID and Secrets, always in the same order."""
+        return self.digests.compute(namespace, uid, secrets) + self.tenant.digests(
+            namespace, secrets[self.client_secret]
+        )
 
-def read_original(storage: Storage, observed: Observation) -> Original:
+
+def read_original(storage: Storage, observed: Observation, tenant: Tenant) -> Original:
     namespace = observed.names.namespace.encode()
     stored = {
         key: value
@@ -76,6 +85,8 @@ def read_original(storage: Storage, observed: Observation) -> Original:
         service_ip=service_ip.decode(),
         secrets={name: secret.data for name, secret in observed.objects.secrets.items()},
         digests=Digests(observed),
+        tenant=tenant,
+        client_secret=observed.names.client_access,
         stored=stored,
     )
 
@@ -87,7 +98,7 @@ def write_copies(storage: Storage, original: Original, namespaces: Mapping[int, 
     """
     addresses = _free_addresses(storage, length=len(original.service_ip))
     uids = {uid for value in original.stored.values() for uid in _UID.findall(value)}
-    old_digests = original.digests.compute(original.namespace, original.uid, original.secrets)
+    old_digests = original.compute_digests(original.namespace, original.uid, original.secrets)
     for number, namespace in namespaces.items():
         address = next(addresses)
         names = {
@@ -100,7 +111,7 @@ def write_copies(storage: Storage, original: Original, namespaces: Mapping[int, 
             name: {key: certificates.get(value, value) for key, value in data.items()}
             for name, data in original.secrets.items()
         }
-        new_digests = original.digests.compute(namespace, new_uids[original.uid.encode()].decode(), secrets)
+        new_digests = original.compute_digests(namespace, new_uids[original.uid.encode()].decode(), secrets)
         texts = dict(zip(old_digests, new_digests, strict=True))
         texts[original.service_ip] = address
         texts[original.namespace] = namespace  # This comes last, because the origin contains the namespace.

@@ -17,7 +17,7 @@ import requests
 
 from devtools import environment, kube
 from devtools.bench import baseline, lifecycle, steady_state
-from devtools.bench.fleet import audit, copies, digests
+from devtools.bench.fleet import audit, copies, digests, tenants
 from devtools.bench.fleet.simulation import Simulation, etcd_cluster, poll
 from devtools.project import OPERATOR
 from devtools.timeouts import Ticks
@@ -31,7 +31,7 @@ OPERATOR_LABELS = f"app.kubernetes.io/name={OPERATOR}"
 CREATE_TIMEOUT_SECONDS = 180.0
 STUCK_TIMEOUT_SECONDS = 600.0
 SETTLE_TIMEOUT_SECONDS = 90.0
-RESTART_TIMEOUT_SECONDS = 180.0
+RESTART_TIMEOUT_SECONDS = 600.0
 #: The control plane has processed the copies when the machine uses less than this many cores.
 IDLE_CORES = 0.7
 IDLE_SAMPLE_SECONDS = 3.0
@@ -54,6 +54,7 @@ class SizeResult:
     """The results at one size. docs/content/fleet-benchmark.md defines them."""
 
     clusters: int = 0
+    bindings: int = 0
     cpu_percent: float | None = None
     rss_mib: float | None = None
     requests_per_s: float | None = None
@@ -110,9 +111,10 @@ def create_original(simulation: Simulation, shape: steady_state.Shape) -> copies
     """Let the operator create the first simulated cluster. Raises kube.Timeout."""
     log("Creating the first simulated cluster.")
     create_clusters(simulation.cluster, shape, range(1))
+    tenant = tenants.create_tenant(simulation.cluster, namespace_of(0), NAME)
     read_until_quiet(simulation.audit_log)
     observed = digests.observe(simulation.cluster, namespace_of(0), NAME)
-    return copies.read_original(copies.Storage(simulation.control_plane), observed)
+    return copies.read_original(copies.Storage(simulation.control_plane), observed, tenant)
 
 
 def measure_size(simulation: Simulation, settings: Settings, original: copies.Original, size: int) -> SizeResult:
@@ -133,6 +135,7 @@ def measure_size(simulation: Simulation, settings: Settings, original: copies.Or
         result.clusters = sum(
             is_ready(etcd) for etcd in cluster.list("etcdclusters") if etcd["metadata"]["name"] == NAME
         )
+        result.bindings = sum(map(is_ready, cluster.list("apiserverbindings")))
         measure_steady_state(simulation, settings.window_seconds, result)
     with report_failure("the requests per create"):
         log(f"Creating {settings.creates} clusters.")
