@@ -87,8 +87,8 @@ def create_controllers(
         clock=SYSTEM_CLOCK.following(lambda: kube.server_time),
     )
     controllers = (
+        EtcdClusterController(context),  # A resync follows this order, and a cluster may need repair.
         ApiServerBindingController(context),
-        EtcdClusterController(context),
         EtcdBackupController(context),
         EtcdBackupScheduleController(context),
         EtcdRestoreController(context),

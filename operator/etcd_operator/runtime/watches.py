@@ -207,6 +207,7 @@ class Watcher:
         settings = kopf.OperatorSettings()
         settings.posting.enabled = False
         settings.scanning.disabled = True
+        settings.persistence.diffbase_storage = _NoDiffBase()
         settings.process.ultimate_exiting_timeout = None  # This timeout would kill the whole process.
         settings.watching.chunk_size = PAGE_SIZE
         settings.watching.connect_timeout = 5
@@ -428,6 +429,19 @@ class _CheckedEvents:
                 parts = []
                 await asyncio.sleep(0)  # Let Kopf handle the event before it parses the next one.
             parts.append(rest)
+
+
+class _NoDiffBase(kopf.DiffBaseStorage):
+    """Keeps Kopf from copying each object to compare it with its last version. Only change handlers need that."""
+
+    def build(self, **_: Any) -> kopf.BodyEssence:
+        return {}
+
+    def fetch(self, **_: Any) -> None:
+        return None
+
+    def store(self, **_: Any) -> None:
+        return None
 
 
 class _Backoffs:

@@ -49,8 +49,9 @@ from etcd_operator.runtime.controller import BaseController, Context, Key, Memor
 ROLLOUT_POLL_SECONDS, BLOCKED_POLL_SECONDS, STEADY_POLL_SECONDS = 1.0, 5.0, 10.0
 #: Poll interval for an unreachable target cluster. Each attempt occupies a worker for several seconds.
 UNREACHABLE_POLL_SECONDS = 30.0
-#: Scales the steady poll interval with the number of bindings. With 1,000 bindings, each is polled once a minute.
-STEADY_POLL_SECONDS_PER_BINDING = 0.06
+#: Scales the steady poll interval with the number of bindings. With 1,000 bindings, each is polled as often as a
+#: cluster's health. Polling them once a minute took more than a third of a core.
+STEADY_POLL_SECONDS_PER_BINDING = 0.1
 #: How long to reuse a data comparison that blocks the change.
 COMPARISON_TTL_SECONDS = 60.0
 #: How long to retry Forbidden errors from the target cluster during deletion. Each step restarts an API server, and an

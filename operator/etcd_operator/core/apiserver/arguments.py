@@ -232,7 +232,8 @@ def _reject_combined_arguments(container: Manifest, words: list[str]) -> None:
         )
     for field in ("command", "args"):
         for index, word in enumerate(container.get(field) or ()):
-            if _COMBINED_ARGUMENTS.search(word):
+            has_whitespace = word.split() != [word]  # The pattern is slow, and most items need no search.
+            if has_whitespace and _COMBINED_ARGUMENTS.search(word):
                 raise UnreadableArgumentsError(
                     container, f"has several arguments in one item, {field}[{index}]. {remedy}"
                 )
