@@ -1,0 +1,174 @@
+"""Saves what this version stores, so that `test_stored_formats` can show that later versions still read it.
+
+Run it once for each release, and never change its output afterward:
+
+    PYTHONPATH=tests hack/python -m unit.releases.freeze VERSION
+
+The objects come from the real controllers in the simulator. An object is kept if it has a field or a phase that no
+earlier one had.
+"""
+
+import asyncio
+import copy
+import json
+import random
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from devtools.project import ROOT
+from etcd_operator.agent.apiserver.node_files import NodeFiles
+from etcd_operator.agent.apiserver.processes import ProcessID
+from etcd_operator.agent.apiserver.record import ReplacementRecord, ReplacementStore, digest
+from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
+from etcd_operator.agent.continuous.listing import stored_name
+from etcd_operator.agent.store.folder import Folder
+from etcd_operator.api.base import API_VERSION
+from etcd_operator.clients.etcd.history import Change
+from etcd_operator.core.apiserver.served_data import is_record
+from etcd_operator.core.continuous.segments import Span, timeline_of
+from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_RECORD, Manifest
+from etcd_operator.core.kube.views import KubeObject
+from model.scenarios.builders import steady_cluster
+from model.scenarios.operations import change, restore
+from model.simulator.product.history import History
+from model.simulator.product.operations import OPERATIONS
+from model.simulator.product.simulation import Simulation
+from support.encryption import generate_key
+from support.stored_backups import save_backup
+
+RELEASES = Path(__file__).parent
+SCHEDULE = "nightly"
+#: The one revision in each frozen segment.
+RECORD = Record(
+    change=Change(revision=1001, events=b"events", lease_ids=(7,), fingerprint=11, previous_fingerprint=10),
+    arrived_ms=1_800_000_001_000,
+    lease_ttls={7: 60},
+)
+SPAN = Span(
+    timeline=timeline_of("ns", "e1"),
+    first_revision=1001,
+    last_revision=1001,
+    since_ms=1_800_000_000_000,
+    until_ms=1_800_000_010_000,
+)
+NODE_MANIFEST = b"kind: Pod\n"
+NODE_RECORD = ReplacementRecord(
+    desired_digest="aa",
+    rollback_digest=digest(NODE_MANIFEST),
+    replaced_digest="cc",
+    processes=frozenset({ProcessID(boot="b", pid=7, start=9)}),
+    files={"/etc/kubernetes/pki/ca.crt": b"certificate", "/etc/kubernetes/pki/tls.key": None},
+    failure="The API server did not start.",
+    done=True,
+)
+#: The keys of these maps are names, and not fields.
+_NAMED_ENTRIES = ("members", "revisions", "renderings")
+
+
+def read_schemas() -> dict[str, Manifest]:
+    """Return the current CRDs by name, without their descriptions."""
+
+    def strip(node: Any) -> Any:
+        if isinstance(node, list):
+            return list(map(strip, node))
+        if not isinstance(node, dict):
+            return node
+        return {key: strip(value) for key, value in node.items() if key != "description" or not isinstance(value, str)}
+
+    crds = (yaml.load(path.read_text(), yaml.CSafeLoader) for path in sorted((ROOT / "crds").glob("*.yaml")))
+    return {crd["metadata"]["name"]: strip(crd["spec"]) for crd in crds}
+
+
+def _features(node: Any, path: str) -> Iterator[str]:
+    if isinstance(node, dict):
+        for key, value in node.items():
+            yield from _features(value, f"{path}.{'*' if path.endswith(_NAMED_ENTRIES) else key}")
+    elif isinstance(node, list):
+        for item in node:
+            yield from _features(item, f"{path}[]")
+    else:
+        yield f"{path}={node}" if path.endswith(".phase") else path
+
+
+def _stored_part(raw: Manifest) -> tuple[Manifest, Any] | None:
+    """Return the object without what does not matter here, and the part whose fields count. None skips the object."""
+    live = KubeObject(raw)
+    metadata = {key: value for key, value in raw["metadata"].items() if key != "managedFields"}
+    head = {"kind": raw["kind"], "metadata": metadata}
+    if raw.get("apiVersion") == API_VERSION:
+        return raw | head, {"spec": raw.get("spec"), "status": raw.get("status")}
+    if raw["kind"] == "ConfigMap" and CLUSTER_RECORD in live.annotations:
+        return head, json.loads(live.annotations[CLUSTER_RECORD])
+    if raw["kind"] == "ConfigMap" and is_record(live):
+        return head | {"data": raw["data"]}, {key: value for key, value in raw["data"].items() if value}
+    if raw["kind"] == "PersistentVolumeClaim" and CLUSTER_ID in live.annotations:
+        return head, dict(live.annotations)
+    return None
+
+
+def _collect_objects() -> list[Manifest]:
+    """Start every operation once in a random history."""
+    seen: set[str] = set()
+    kept: list[Manifest] = []
+    for seed, pair in enumerate(pairwise(OPERATIONS)):
+        random.seed(seed)
+        with closing(Simulation()) as world:
+            touch = world.store.touch
+
+            def keep_if_new(raw: Manifest, touch: Any = touch) -> Any:
+                if (stored := _stored_part(raw)) and (features := set(_features(stored[1], raw["kind"])) - seen):
+                    seen.update(features)
+                    kept.append(copy.deepcopy(stored[0]))
+                return touch(raw)
+
+            world.store.touch = keep_if_new  # type: ignore[method-assign,assignment]
+            History(world, random.Random(seed)).run(pair)
+        print(f"{pair}: {len(kept)} objects", flush=True)
+    return kept
+
+
+def _collect_cluster() -> list[Manifest]:
+    """Return the objects that hold the identity of a cluster that was restored and then scaled."""
+    with closing(steady_cluster(members=3, tls=True)) as world:
+        restore(world)
+        world.settle()
+        change(world, members=5)
+        world.settle()
+        kinds = ("EtcdCluster", "StatefulSet", "ConfigMap", "PersistentVolumeClaim")
+        return [raw for kind in kinds for raw in world.store.all(kind)]
+
+
+async def _fill_store(folder: Path) -> None:
+    store, (identity, recipient) = Folder(folder), generate_key()
+    for name, recipients in (("plain", ()), ("encrypted", (recipient,))):
+        await save_backup(store, name, recipients=recipients)
+        encoder = SegmentEncoder(recipients)
+        encoder.add(RECORD)
+        segment, content = encoder.finish(SPAN)
+        await store.put(stored_name(SCHEDULE, segment.name), content)
+    (folder.parent / "test-identity.txt").write_text(f"{identity}\n")
+
+
+def _write_lines(path: Path, documents: list[Any]) -> None:
+    path.write_text("".join(json.dumps(item, separators=(",", ":"), sort_keys=True) + "\n" for item in documents))
+
+
+def freeze(folder: Path) -> None:
+    """Write the fixtures. Raises FileExistsError if the version is already frozen."""
+    folder.mkdir()
+    _write_lines(folder / "crds.jsonl", [{"name": name, "spec": spec} for name, spec in read_schemas().items()])
+    _write_lines(folder / "cluster.jsonl", _collect_cluster())
+    asyncio.run(_fill_store(folder / "store"))
+    (folder / "node").mkdir()
+    ReplacementStore(files=NodeFiles(root=folder / "node")).begin(NODE_RECORD, NODE_MANIFEST)
+    _write_lines(folder / "objects.jsonl", _collect_objects())
+
+
+if __name__ == "__main__":
+    freeze(RELEASES / sys.argv[1])
