@@ -45,6 +45,7 @@ nav:
       - how-to/run-demo.md
       - reference/limitations.md
       - reference/compatibility.md
+      - reference/sizing.md
       - benchmarks.md
       - fleet-benchmark.md
   - How-to guides:

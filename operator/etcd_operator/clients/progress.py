@@ -63,9 +63,10 @@ async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> ProgressRep
             except TimeoutError:
                 return NoProgress.UNKNOWN if await _is_behind_proxy(address) else NoProgress.SILENT
         response = parse_json(data, SMALL_DOCUMENT)
-        return ProgressReport(
-            phase=str(response["phase"])[:20], done=int(response["done"]), total=int(response["total"])
-        )
+        done, total = int(response["done"]), int(response["total"])
+        if not all(0 <= value < 2**63 for value in (done, total)):
+            return NoProgress.UNKNOWN
+        return ProgressReport(phase=str(response["phase"])[:20], done=done, total=total)
     except (OSError, ValueError, KeyError, TypeError, OverflowError):  # TimeoutError is an OSError
         return NoProgress.UNKNOWN
 

@@ -307,7 +307,11 @@ class Controllers:
 
     def _start_relay(self, pod: Manifest) -> None:
         """Start the relay. Staging pods read the backups directly, so it only has to look ready."""
-        if pod["status"]["phase"] == "Pending":
+        sources = (volume.get("persistentVolumeClaim", {}) for volume in pod["spec"]["volumes"])
+        claims = (self.store.get("PersistentVolumeClaim", source["claimName"]) for source in sources if source)
+        if any(claim and claim["spec"].get("storageClassName") in self.broken_classes for claim in claims):
+            self._mark_unschedulable(pod)
+        elif pod["status"]["phase"] == "Pending":
             container = {"name": RELAY_CONTAINER, "state": {"running": {}}, "started": True, "ready": True}
             pod["status"] = {"phase": "Running", "podIP": "10.0.250.1", "containerStatuses": [container]}
             pod["status"]["conditions"] = [{"type": "Ready", "status": "True"}]

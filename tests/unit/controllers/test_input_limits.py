@@ -67,7 +67,16 @@ async def test_proxy_statistics_limits(page: str, status: int, is_used: bool, mo
 # Pods and annotations
 
 
-@pytest.mark.parametrize("response", [b"[" * 100_000, b'{"phase": "", "done": 1e999, "total": 1}'], ids=["deep", "inf"])
+@pytest.mark.parametrize(
+    "response",
+    [
+        b"[" * 100_000,
+        b'{"phase": "", "done": 1e999, "total": 1}',
+        b'{"phase": "", "done": 1e308, "total": 1}',
+        b'{"phase": "", "done": 0, "total": -1e30}',
+    ],
+    ids=["deep", "inf", "huge", "negative"],
+)
 async def test_invalid_backup_progress_is_ignored(response: bytes) -> None:
     def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(response)

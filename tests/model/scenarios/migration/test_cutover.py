@@ -229,6 +229,15 @@ def test_snapshot_claim_can_have_its_own_storage_class() -> None:
     assert claim["spec"]["storageClassName"] == "network"
 
 
+def test_snapshot_claim_without_a_volume_names_the_remedy_before_the_fence() -> None:
+    world = checked_migration()
+    world.kubernetes.broken_classes.add("full")
+    world.set_spec(snapshotStorageClassName="full")
+    world.set_spec(cutover=True)
+    world.run_until(lambda: "spec.snapshotStorageClassName" in (world.status.message or ""))
+    assert (world.status.phase, world.source.fences) == ("Preparing", set())
+
+
 def test_pods_that_run_behind_the_fence_leave_a_failed_node_quickly() -> None:
     world = migration_in("Restoring")
     world.reconcile_migration()

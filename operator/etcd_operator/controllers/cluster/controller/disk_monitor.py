@@ -21,6 +21,8 @@ from etcd_operator.core.kube.names import METRICS_PORT
 
 #: The shortest interval between two samples, and the fewest client writes in it.
 SAMPLE_INTERVAL, MIN_REVISIONS = timedelta(seconds=8), 3
+#: How long a snapshot transfer counts without another sample of its member, which may be too busy to answer each time.
+TRANSFER_TTL = timedelta(seconds=60)
 
 
 class DiskMonitor:
@@ -29,7 +31,8 @@ class DiskMonitor:
     def __init__(self) -> None:
         self._disks: dict[int, Disk] = {}
         self._leaderless_ids: frozenset[int] = frozenset()
-        self._transfers: dict[int, SnapshotTransfer] = {}
+        #: By member ID, with the time of the sample.
+        self._transfers: dict[int, tuple[datetime, SnapshotTransfer]] = {}
         #: By member ID, the bytes that the pod had received at its last sample without a transfer.
         self._earlier_bytes: dict[int, int] = {}
         self._sampled_at: datetime | None = None
@@ -52,19 +55,23 @@ class DiskMonitor:
         self._revision = revision
         samples = (await prober.metrics({name: _metrics_address(item) for name, item in endpoints.items()})).values()
         self._leaderless_ids = frozenset(sample.member_id for sample in samples if not sample.has_leader)
-        self._track_transfers(samples)
+        self._track_transfers(samples, now)
         for sample in samples:
             if disk := self._disks.get(sample.member_id):
                 self._disks[sample.member_id] = disk.after_sample(sample, now)
         return any(disk.is_slow or disk.was_last_interval_slow for disk in self._disks.values())
 
-    def _track_transfers(self, samples: Collection[MemberMetrics]) -> None:
-        earlier, self._earlier_bytes, self._transfers = self._earlier_bytes, {}, {}
+    def _track_transfers(self, samples: Collection[MemberMetrics], now: datetime) -> None:
+        earlier = self._earlier_bytes
+        self._earlier_bytes = {member_id: earlier.get(member_id, 0) for member_id in self._transfers}
         for sample in samples:
             earlier_bytes = earlier.get(sample.member_id, 0)
             if transfer := SnapshotTransfer.of(sample, earlier_bytes):
-                self._transfers[sample.member_id] = transfer
-            self._earlier_bytes[sample.member_id] = earlier_bytes if transfer else sample.network_received_bytes or 0
+                self._transfers[sample.member_id] = (now, transfer)
+                self._earlier_bytes[sample.member_id] = earlier_bytes
+            else:
+                self._transfers.pop(sample.member_id, None)
+                self._earlier_bytes[sample.member_id] = sample.network_received_bytes or 0
 
     def add_to(self, observed: Observation) -> Observation:
         """Return the observation with the disks. Only the members in the status are tracked from now on."""
@@ -75,8 +82,10 @@ class DiskMonitor:
         self._leaderless_ids -= responding_ids
         if not any(map(_has_timed_out, observed.answers.values())):
             self._transfers = {}  # No further sample may follow.
+        self._transfers = {key: item for key, item in self._transfers.items() if observed.at - item[0] < TRANSFER_TTL}
+        transfers = {member_id: transfer for member_id, (_, transfer) in self._transfers.items()}
         return replace(
-            observed, disks=dict(self._disks), leaderless_ids=self._leaderless_ids, snapshot_transfers=self._transfers
+            observed, disks=dict(self._disks), leaderless_ids=self._leaderless_ids, snapshot_transfers=transfers
         )
 
 

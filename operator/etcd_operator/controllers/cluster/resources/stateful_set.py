@@ -155,9 +155,9 @@ def _etcd_container(applied: AppliedCluster) -> Manifest:
     }
 
 
-def startup_seconds(spec: EtcdClusterSpec) -> int:
+def startup_timeout(spec: EtcdClusterSpec) -> timedelta:
     """Return how long etcd may take to load its database and to replay its log."""
-    return int(max(MIN_STARTUP_TIMEOUT, time_for_data(spec.options.quota_backend_bytes.bytes)).total_seconds())
+    return max(MIN_STARTUP_TIMEOUT, time_for_data(spec.options.quota_backend_bytes.bytes))
 
 
 def _probes(spec: EtcdClusterSpec) -> Manifest:
@@ -169,7 +169,7 @@ def _probes(spec: EtcdClusterSpec) -> Manifest:
     member that hangs permanently.
     """
     return {
-        "startupProbe": http_probe("metrics", "/livez", period=1, failures=startup_seconds(spec)),
+        "startupProbe": http_probe("metrics", "/livez", period=1, failures=int(startup_timeout(spec).total_seconds())),
         "livenessProbe": http_probe("metrics", "/livez?exclude=serializable_read", period=5, failures=3),
         "readinessProbe": http_probe("metrics", "/readyz", period=1, failures=3),
     }

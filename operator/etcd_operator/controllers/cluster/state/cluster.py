@@ -2,12 +2,14 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Self
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.secrets import tls_sides
+from etcd_operator.controllers.cluster.resources.stateful_set import startup_timeout
 from etcd_operator.controllers.cluster.state.applied.access import compaction_problems
 from etcd_operator.controllers.cluster.state.applied.cluster import compute_applied_cluster
 from etcd_operator.controllers.cluster.state.applied.downgrade import downgrade_problem
@@ -25,7 +27,7 @@ from etcd_operator.controllers.cluster.state.applied.upgrade import (
     version_mismatch,
 )
 from etcd_operator.controllers.cluster.state.ca import Phase, StoredCA
-from etcd_operator.controllers.cluster.state.members import Membership, evaluate_membership
+from etcd_operator.controllers.cluster.state.members import Membership, MemberState, evaluate_membership
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.preflight import (
     PreflightProblem,
@@ -79,6 +81,11 @@ class ClusterState:
     def is_blocked(self, scope: Scope) -> bool:
         """Whether a preflight problem has this scope or a more severe one."""
         return self.preflight_problem is not None and self.preflight_problem.scope >= scope
+
+    def loading_time(self, *members: MemberState) -> timedelta:
+        """Return the time to add to a limit for the start of these members. It is zero unless one is loading data."""
+        is_loading = any(member.is_loading or self.membership.is_catching_up(member) for member in members)
+        return startup_timeout(self.applied.spec) if is_loading else timedelta()
 
     @classmethod
     def of(cls, observed: Observation, activity: Mapping[str, Callable[["ClusterState"], bool]]) -> Self:

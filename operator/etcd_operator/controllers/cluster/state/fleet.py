@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus, OperatorRolloutPhase
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.kube.names import ROLLOUT_ORDER
 
-#: A rollout that takes longer counts as failed until it completes.
+#: The time limit of a rollout for an empty database. A rollout that takes longer counts as failed until it completes.
 ROLLOUT_TIMEOUT = timedelta(minutes=15)
 #: A waiting cluster that has not been reconciled for this long is skipped in the queue, so that it cannot block others.
 PLACE_TIMEOUT = timedelta(minutes=3)
@@ -48,6 +49,7 @@ class FleetEntry:
     order: int
     started_at: datetime | None
     seen_at: datetime
+    timeout: timedelta = ROLLOUT_TIMEOUT
 
 
 def fleet_entry(annotations: Mapping[str, str], status: EtcdClusterStatus, now: datetime) -> FleetEntry:
@@ -57,7 +59,14 @@ def fleet_entry(annotations: Mapping[str, str], status: EtcdClusterStatus, now: 
         order=rollout_order(annotations) or 0,
         started_at=rollout.started_at if rollout else None,
         seen_at=now,
+        timeout=rollout_timeout(status),
     )
+
+
+def rollout_timeout(status: EtcdClusterStatus) -> timedelta:
+    """Return the time limit of a rollout, in which each member loads its database."""
+    size_bytes = max((member.db_size.bytes for member in status.members if member.db_size), default=0)
+    return ROLLOUT_TIMEOUT + len(status.members) * time_for_data(size_bytes)
 
 
 def is_queued(status: EtcdClusterStatus) -> bool:
@@ -99,13 +108,13 @@ def next_clusters(fleet: Mapping[ClusterName, FleetEntry], *, limit: int, now: d
     return [name for _, name in sorted(_waiting_places(fleet, now))[: limit - len(started)]]
 
 
-def is_overdue(started_at: datetime | None, now: datetime) -> bool:
-    return started_at is not None and now - started_at >= ROLLOUT_TIMEOUT
+def is_overdue(started_at: datetime | None, timeout: timedelta, now: datetime) -> bool:
+    return started_at is not None and now - started_at >= timeout
 
 
 def _has_failed(entry: FleetEntry, now: datetime) -> bool:
     # A cluster that cannot be reconciled does not report its own timeout.
-    return entry.phase == "Failed" or is_overdue(entry.started_at, now)
+    return entry.phase == "Failed" or is_overdue(entry.started_at, entry.timeout, now)
 
 
 def _waiting_places(fleet: Mapping[ClusterName, FleetEntry], now: datetime) -> list[tuple[int, ClusterName]]:

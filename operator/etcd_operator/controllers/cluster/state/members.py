@@ -251,6 +251,10 @@ class Membership:
             return False
         return leader.report.raft_index - member.report.raft_applied_index <= MAX_LAG_ENTRIES
 
+    def is_catching_up(self, member: MemberState) -> bool:
+        """Whether the member has a leader but lags. It may be receiving a snapshot, which a restart would interrupt."""
+        return member.report is not None and member.report.leader_id != 0 and not self.is_caught_up(member)
+
     @property
     def alarms(self) -> frozenset[Alarm]:
         """The active alarms. Only members that passed a linearizable read count, because others may lag."""

@@ -22,7 +22,7 @@ from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState, find_condition
 from etcd_operator.core.problem import sentences
 
-#: How long members may take to start before the status reports a failure.
+#: How long members may take to start before the status reports a failure, unless they are loading data.
 MEMBER_STARTUP_GRACE_PERIOD = timedelta(seconds=60)
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
@@ -145,7 +145,7 @@ def _is_only_member_restarting(state: ClusterState) -> bool:
     previous = find_condition(state.observed.cluster.status.conditions, "Available")
     if previous is None or previous.status != "False":
         return True
-    return state.observed.at - previous.last_transition_time < MEMBER_STARTUP_GRACE_PERIOD
+    return state.observed.at - previous.last_transition_time < _start_timeout(state, *members)
 
 
 def is_outage_planned(state: ClusterState, member: MemberState) -> bool:
@@ -155,7 +155,11 @@ def is_outage_planned(state: ClusterState, member: MemberState) -> bool:
     if not is_restarting(state, member) or member.problem or _is_reported_unhealthy(state, member):
         return False
     pod = member.pod
-    return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < MEMBER_STARTUP_GRACE_PERIOD
+    return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < _start_timeout(state, member)
+
+
+def _start_timeout(state: ClusterState, *members: MemberState) -> timedelta:
+    return MEMBER_STARTUP_GRACE_PERIOD + state.loading_time(*members)
 
 
 def _is_reported_unhealthy(state: ClusterState, member: MemberState) -> bool:
@@ -176,7 +180,8 @@ def is_starting(state: ClusterState) -> bool:
     if has_had_clients(state) or state.membership.quorum is Quorum.HEALTHY:
         return False
     stateful_set = state.observed.stateful_set
-    return stateful_set is None or stateful_set.age(state.observed.at) < MEMBER_STARTUP_GRACE_PERIOD
+    timeout = _start_timeout(state, *state.membership.members)
+    return stateful_set is None or stateful_set.age(state.observed.at) < timeout
 
 
 def _describe_missing_access(state: ClusterState) -> str | None:

@@ -11,7 +11,7 @@ from etcd_operator.controllers.cluster.operations.common.operation import Report
 from etcd_operator.controllers.cluster.state.applied.operator_rollout import find_operator_rollout, is_skipped
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import migration_fences
-from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, Turn, is_overdue, rollout_order
+from etcd_operator.controllers.cluster.state.fleet import Turn, is_overdue, rollout_order, rollout_timeout
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
@@ -146,6 +146,7 @@ def _describe_failure(
         return degraded.message
     if progressing.status == "False" and progressing.reason != Reason.RECONCILED:
         return progressing.message
-    if is_overdue(rollout.started_at, state.observed.at):
-        return f"The rollout started more than {ROLLOUT_TIMEOUT // timedelta(minutes=1)} minutes ago."
+    timeout = rollout_timeout(state.observed.cluster.status)
+    if is_overdue(rollout.started_at, timeout, state.observed.at):
+        return f"The rollout started more than {timeout // timedelta(minutes=1)} minutes ago."
     return None

@@ -19,8 +19,8 @@ from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, list_names, sentences
 from etcd_operator.core.snapshot.space import required_bytes
 
-#: The part of the downtime that does not depend on the data: starting the helper pods and restarting the members.
-FIXED_DOWNTIME_SECONDS = 25.0
+#: The part of the downtime that does not depend on the data: running the helper pods and restarting the members.
+FIXED_DOWNTIME_SECONDS = 15.0
 API_SERVER_RESTART_SECONDS = 15.0
 #: Saving and restoring together. The backup benchmark needs about 70 s for 1.3 GB.
 COPY_BYTES_PER_SECOND = 19_000_000

@@ -10,7 +10,7 @@ from dataclasses import replace
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding, ApiServerBindingSpec, BindingMigration
 from etcd_operator.controllers.migration.plan.steps import delete_object, delete_resource, patch_resource
 from etcd_operator.controllers.migration.state import Observation
-from etcd_operator.core.helper.pod import Purpose, task_of
+from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import describe_start_problem, has_finished, helper_status
 from etcd_operator.core.kube.compare import digest, with_hash
@@ -81,11 +81,6 @@ def find_start_problem(observed: Observation, pod: Pod) -> Problem | None:
     if not cause:
         return None
     hint = f"To change the pod, set spec.helpers in EtcdCluster {observed.cluster_name}."
-    if task_of(pod, Purpose.MIGRATION_COPY) and observed.claim and observed.claim.phase != "Bound":
-        hint += (
-            f" PersistentVolumeClaim {observed.claim.name} is not bound. If its StorageClass cannot provide a volume,"
-            " cancel the cutover, and set spec.snapshotStorageClassName in this EtcdMigration."
-        )
     return Problem(reason=MigrationReason.POD_PENDING, message=sentences(f"Pod {pod.name} is waiting", cause, hint))
 
 

@@ -132,8 +132,16 @@ def _start_restore(observed: Observation) -> Plan | None:
     if observed.restore is None:
         return Plan(steps=(Create(manifest=observed.builder.restore(observed.attempt)),), waiting=waiting)
     if observed.progress and observed.progress.error:
-        return Plan(
-            waiting=waiting, problem=Problem(reason=MigrationReason.RESTORE_FAILED, message=observed.progress.error)
-        )
+        message = sentences(observed.progress.error, _describe_unbound_claim(observed))
+        return Plan(waiting=waiting, problem=Problem(reason=MigrationReason.RESTORE_FAILED, message=message))
     started = [pod for pod in observed.restore_pods(Purpose.RESTORE) if has_started(pod) and not has_finished(pod)]
     return Plan(waiting=waiting) if len(started) < len(observed.member_urls) else None
+
+
+def _describe_unbound_claim(observed: Observation) -> str | None:
+    if observed.claim is None or observed.claim.phase == "Bound":
+        return None
+    return (
+        f"PersistentVolumeClaim {observed.claim.name} is not bound. If its StorageClass cannot provide a volume, "
+        "cancel the cutover, and set spec.snapshotStorageClassName in this EtcdMigration."
+    )

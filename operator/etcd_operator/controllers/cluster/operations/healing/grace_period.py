@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.membership.leadership import h
 from etcd_operator.controllers.cluster.operations.membership.learners import is_stuck_learner, join_timeout
 from etcd_operator.controllers.cluster.operations.rollout.restart import is_unready_after_update
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
+from etcd_operator.controllers.cluster.state.diagnosis import has_been_ready, has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES
 from etcd_operator.core.etcd.durations import time_for_data
@@ -98,7 +98,7 @@ def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | N
     """Return when the member is remediated unless it recovers, or `None` if no remediation applies.
 
     A new process or pod always gets half of the grace period. A learner first gets the time to catch up, and a
-    member that is loading data gets the time for that. So does a restored member, which compacts and hashes its keys.
+    voter that may be busy with its data gets the time for that.
     """
     period, grace_period = unhealthy_period(state, member), state.observed.cluster.spec.healing.grace_period
     remediation = choose_remediation(state, member) if period and state.membership.confirmed else None
@@ -113,14 +113,24 @@ def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | N
     times = [period.since + (delay if remediation is Remediation.RESTART else grace_period)]
     if started_at:
         times.append(started_at + STARTUP_GRACE_PERIOD)
-    restored = state.applied.restored
-    if member.role == "Voter" and (member.is_loading or (restored and restored.phase == "Starting")):
+    if member.role == "Voter" and _may_be_busy_with_data(state, member):
         times[0] += time_for_data(state.membership.database_bytes)
     if remediation is Remediation.RESTART and started_at:
         times.append(started_at + startup + delay)
     if remediation is Remediation.REPLACE and member.active_pod:
         times.append(member.active_pod.created_at + startup + delay)
     return max(times)
+
+
+def _may_be_busy_with_data(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member may be doing work that grows with the database.
+
+    After loading, a member still applies the entries that it missed. A restored member compacts and hashes its keys.
+    """
+    pod, restored = member.active_pod, state.applied.restored
+    is_starting = member.problem is None and pod is not None and not has_been_ready(pod)
+    is_restored = restored is not None and restored.phase == "Starting"
+    return member.is_loading or is_starting or is_restored or state.membership.is_catching_up(member)
 
 
 def timer_deadlines(state: ClusterState) -> list[datetime]:
@@ -161,7 +171,7 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
         return None  # The node is available, so a new member would have to wait for the same pod.
     if is_unready_after_update(state, member) and not state.applied.in_memory:
         hangs = member.problem is None and member.pod.container("etcd").started and not member.pod.is_terminating
-        return Remediation.RESTART if hangs and not _is_catching_up(state, member) else None
+        return Remediation.RESTART if hangs and not state.membership.is_catching_up(member) else None
     if not member.pod.node or (member.problem and member.problem.reason not in REPLACEABLE_REASONS):
         return None
     is_running_normally = member.problem is None and member.active_pod is not None
@@ -169,7 +179,7 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
         # No record lists the directory of a member that never served. Each replacement would leave one behind.
         return Remediation.RESTART if is_running_normally else None
     keeps_data = not state.applied.in_memory and not deleted_claim(state, member)
-    is_lagging_voter = member.role == "Voter" and _is_catching_up(state, member)
+    is_lagging_voter = member.role == "Voter" and state.membership.is_catching_up(member)
     if is_running_normally and keeps_data and not is_lagging_voter and not _was_restarted(state, member):
         return Remediation.RESTART
     return None if state.observed.is_dns_failing else Remediation.REPLACE  # A new member needs DNS to find its peers.
@@ -197,12 +207,6 @@ def is_stalled(state: ClusterState, member: MemberState) -> bool:
         return False
     is_unready = not pod.is_ready and not pod.container("etcd").ready
     return is_unready and state.observed.at - started_at >= PROCESS_STARTUP
-
-
-def _is_catching_up(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member has a leader but lags. It may be receiving a snapshot, which a restart would interrupt."""
-    report = member.report
-    return report is not None and report.leader_id != 0 and not state.membership.is_caught_up(member)
 
 
 def describe_unavailable_node(member: MemberState) -> str | None:

@@ -30,7 +30,7 @@ NO_AGENT_IMAGE_MESSAGE = (
     "The agent image is unknown. Without the agent, etcd would discard the member's latest writes. Set "
     "AGENT_IMAGE on the operator."
 )
-#: How long a member may take to start before the status treats it as failed.
+#: How long a member may take to start before the status treats it as failed, unless it is loading its database.
 MEMBER_START_TIMEOUT = timedelta(seconds=60)
 #: How long a request can wait for its recovery to start. Later, the user may no longer want to give up the other data.
 REQUEST_TIMEOUT = timedelta(minutes=10)
@@ -66,7 +66,7 @@ def is_recovering_quorum(state: ClusterState) -> bool:
     pod = state.observed.objects.pods.get(recovery.member)
     if pod is None or pod.is_terminating:
         return True
-    return pod.age(state.observed.at) < MEMBER_START_TIMEOUT
+    return pod.age(state.observed.at) < MEMBER_START_TIMEOUT + state.loading_time(*state.membership.members)
 
 
 def is_recovery_canceled(state: ClusterState) -> bool:
@@ -153,10 +153,9 @@ def _is_expected_back(state: ClusterState, voter: MemberState) -> bool:
         return False
     if voter.problem:
         return voter.has_problem(*_REPAIRABLE_REASONS)
-    if voter.is_loading:
-        return True
     pod, now = voter.active_pod, state.observed.at
-    return pod is not None and now - (voter.started_at(now) or pod.created_at) < MEMBER_START_TIMEOUT
+    timeout = MEMBER_START_TIMEOUT + state.loading_time(voter)
+    return pod is not None and now - (voter.started_at(now) or pod.created_at) < timeout
 
 
 def _repair_advice(state: ClusterState) -> str | None:

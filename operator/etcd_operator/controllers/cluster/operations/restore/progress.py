@@ -97,9 +97,8 @@ def cutover_delay_message(state: ClusterState) -> str | None:
 
 def _is_within_grace_period(state: ClusterState) -> bool:
     restored = state.applied.restored
-    if any(member.is_loading for member in state.membership.members):
-        return True  # That takes longer with more data, and the startup probe limits it.
-    return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < CUTOVER_GRACE_PERIOD
+    grace_period = CUTOVER_GRACE_PERIOD + state.loading_time(*state.membership.members)
+    return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < grace_period
 
 
 def build_restore_progress(state: ClusterState) -> RestoreProgress | None:

@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import (
 )
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
-from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH, startup_seconds
+from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH, startup_timeout
 from etcd_operator.core.backup.store_access import StoreAccess
 from etcd_operator.core.etcd.config import MAX_LEARNERS, etcd_command
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
@@ -233,7 +233,7 @@ def _standalone_etcd(applied: AppliedCluster, directory: str, tls: str) -> Manif
         "httpGet": {"path": STANDALONE_READINESS_PATH, "port": _HEALTH_PORT},
         "periodSeconds": 1,
         "timeoutSeconds": 2,
-        "failureThreshold": startup_seconds(applied.spec),
+        "failureThreshold": int(startup_timeout(applied.spec).total_seconds()),
     }
     container = volume_etcd_container(applied, SOURCE_CONTAINER, command)
     return {**container, "restartPolicy": "Always", "startupProbe": probe}

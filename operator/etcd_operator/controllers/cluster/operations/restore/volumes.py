@@ -146,6 +146,8 @@ def next_retry_time(pod: Pod, restore: PendingRestore, now: datetime) -> datetim
     """Return when a failed staging or relay pod may be replaced."""
     finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
     last = pod.plausible_time(max(filter(None, finish_times), default=None), now)
+    if restore.for_migration:
+        return last + STAGING_BACKOFF.minimum  # Clients may be waiting. The migration limits the retries.
     return last + STAGING_BACKOFF.after(last - datetime.fromisoformat(restore.since))
 
 
