@@ -24,6 +24,8 @@ PROGRESS_TIMEOUT_SECONDS, MAX_PROGRESS_BYTES = 1.0, 1024
 #: New progress changes the status, which triggers another reconcile. Without this cache, progress requests and status
 #: writes would alternate in a tight loop.
 PROGRESS_TTL_SECONDS = 1.0
+#: How long `ProgressReader.measure` keeps a report while its pod is too busy to respond.
+LAST_REPORT_TTL_SECONDS = 30.0
 #: No container of a helper pod listens on this port.
 UNUSED_PORT = 8089
 
@@ -38,6 +40,8 @@ class ProgressReader:
         self._fetch = fetch
         self._monotonic = monotonic
         self._entries: dict[str, tuple[float, ProgressReport | NoProgress]] = {}
+        #: By pod UID.
+        self._last_reports: dict[str, tuple[float, ProgressReport]] = {}
 
     async def get(self, address: str) -> ProgressReport | NoProgress:
         """Return the latest report of the pod at this IP address."""
@@ -50,8 +54,17 @@ class ProgressReader:
 
     async def measure(self, stages: Sequence[Stage], pod: Pod) -> TaskProgress | None:
         """Return the progress of a pod's task. See `measure_progress`."""
-        report = await self.get(pod.ip) if is_reporting(stages, pod) else None
-        return measure_progress(stages, pod, report if isinstance(report, ProgressReport) else None)
+        if not is_reporting(stages, pod):
+            return measure_progress(stages, pod, None)
+        response = await self.get(pod.ip)
+        now = self._monotonic()
+        self._last_reports = {
+            uid: entry for uid, entry in self._last_reports.items() if now - entry[0] < LAST_REPORT_TTL_SECONDS
+        }
+        if isinstance(response, ProgressReport):
+            self._last_reports[pod.uid] = (now, response)
+        last = self._last_reports.get(pod.uid)
+        return measure_progress(stages, pod, last[1] if last else None)
 
 
 async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> ProgressReport | NoProgress:

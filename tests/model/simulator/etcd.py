@@ -475,6 +475,7 @@ class Etcd:
         synced = [member for member in self.followers(leader) if member is leader or not member.lagging]
         for member in synced:
             member.data.log, member.data.revision_offset = list(leader.data.log), leader.data.revision_offset
+            member.data.compacted = leader.data.compacted
             member.data.term = leader.data.term
             member.data.incomplete = False
             leader.matches[member.data.member_id] = len(leader.data.log)

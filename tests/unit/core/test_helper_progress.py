@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.core.helper.progress import ProgressReport, Stage, is_reporting, measure_progress
+from etcd_operator.clients.progress import ProgressReader
+from etcd_operator.core.helper.progress import NoProgress, ProgressReport, Stage, is_reporting, measure_progress
 from etcd_operator.core.kube.views import Pod
 
 STAGES = (
@@ -20,7 +21,7 @@ STARTING = {"waiting": {"reason": "PodInitializing"}}
 
 def pod(**states: dict[str, Any]) -> Pod:
     statuses = [{"name": name, "state": state} for name, state in states.items()]
-    return Pod({"status": {"podIP": "10.0.0.1", "containerStatuses": statuses}})
+    return Pod({"metadata": {"uid": "1"}, "status": {"podIP": "10.0.0.1", "containerStatuses": statuses}})
 
 
 @pytest.mark.parametrize(
@@ -57,3 +58,17 @@ def test_container_without_a_report_counts_by_its_position(state: dict[str, Any]
 )
 def test_pod_that_is_not_working_has_no_progress(states: dict[str, Any]) -> None:
     assert measure_progress(STAGES, pod(**states), None) is None
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(5, "Reading (37%)."), (60, "Downloading (0%).")])
+async def test_missed_response_does_not_move_the_progress_back(seconds: float, expected: str) -> None:
+    responses: list[ProgressReport | NoProgress] = [NoProgress.SILENT, ProgressReport(phase="Reading", done=1, total=2)]
+    now = 0.0
+
+    async def fetch(_: str) -> ProgressReport | NoProgress:
+        return responses.pop()
+
+    reader = ProgressReader(fetch, lambda: now)
+    await reader.measure(STAGES, pod(fetch=RUNNING))
+    now += seconds
+    assert str(await reader.measure(STAGES, pod(fetch=RUNNING))) == expected

@@ -21,7 +21,7 @@ class Panel(NamedTuple):
 
 
 PANELS = (
-    Panel("cpu_percent", "CPU (% of a core)", 15),
+    Panel("cpu_percent", "CPU (% of a core)", 10),
     Panel("rss_mib", "Memory (MiB)", 400),
     Panel("restart_s", "Restart (s)", 60),
 )

@@ -43,6 +43,17 @@ def test_restore_pods_start_before_the_source_is_fenced() -> None:
     world.assert_completed()
 
 
+def test_scaling_the_target_does_not_stall_the_preparation() -> None:
+    world = checked_migration(members=3)
+    world.kubernetes.nodes.unschedulable.add("a-1-restore")
+    world.set_spec(cutover=True)
+    world.run_until(lambda: world.store.get("Pod", "a-1-restore") is not None)
+    world.edit("EtcdCluster", "a", {"spec": {"members": 5}})
+    world.run_until(lambda: world.cluster is not None and world.cluster["status"].get("quorum") == "5/5")
+    world.kubernetes.nodes.unschedulable.clear()
+    world.assert_completed()
+
+
 def test_restore_pod_that_cannot_start_causes_no_downtime() -> None:
     world = checked_migration(members=3)
     world.kubernetes.nodes.unschedulable.add("a-1-restore")

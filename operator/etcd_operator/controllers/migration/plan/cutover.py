@@ -163,11 +163,11 @@ def _plan_restoring(observed: Observation) -> Plan:
     if is_restored:
         return plan or enter("Switching", verification=comparison.proof)
     steps = plan.steps if plan else comparison.steps
-    progress = observed.progress or (observed.restore.status if observed.restore else None)
-    problem = comparison.problem
     if observed.progress and observed.progress.error:
         problem = Problem(reason=MigrationReason.RESTORE_FAILED, message=observed.progress.error)
-    return Plan(steps=steps, waiting=(progress.message or "") if progress else "", problem=problem)
+        return Plan(steps=steps, problem=problem)
+    progress = observed.progress or (observed.restore.status if observed.restore else None)
+    return Plan(steps=steps, waiting=(progress.message or "") if progress else "", problem=comparison.problem)
 
 
 def _confirm(observed: Observation, comparison: Comparison) -> Plan | None:

@@ -134,14 +134,18 @@ def _start_restore(observed: Observation) -> Plan | None:
     if observed.progress and observed.progress.error:
         message = sentences(observed.progress.error, _describe_unbound_claim(observed))
         return Plan(waiting=waiting, problem=Problem(reason=MigrationReason.RESTORE_FAILED, message=message))
-    started = [pod for pod in observed.restore_pods(Purpose.RESTORE) if has_started(pod) and not has_finished(pod)]
-    return Plan(waiting=waiting) if len(started) < len(observed.member_urls) else None
+    # One plan creates all of these pods. Their number is not that of the members if the target was scaled since.
+    pods = observed.restore_pods(Purpose.RESTORE)
+    is_ready = bool(pods) and all(has_started(pod) and not has_finished(pod) for pod in pods)
+    return None if is_ready else Plan(waiting=waiting)
 
 
 def _describe_unbound_claim(observed: Observation) -> str | None:
     if observed.claim is None or observed.claim.phase == "Bound":
         return None
+    name = observed.claim.spec.get("storageClassName")
+    storage_class = f"StorageClass {name}" if name else "the default StorageClass"
     return (
-        f"PersistentVolumeClaim {observed.claim.name} is not bound. If its StorageClass cannot provide a volume, "
-        "cancel the cutover, and set spec.snapshotStorageClassName in this EtcdMigration."
+        f"PersistentVolumeClaim {observed.claim.name} is not bound. If {storage_class} does not exist or cannot "
+        "provide a volume, cancel the cutover, and set spec.snapshotStorageClassName in this EtcdMigration."
     )
