@@ -17,7 +17,7 @@ from typing import Any, Self
 
 from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_block, snapshot_error
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.encryption import encryptor
 from etcd_operator.agent.store.errors import ChecksumRejectedError, ObjectLockedError, StoreError
@@ -278,6 +278,5 @@ async def _verify_stored(store: BackupStore, manifest: BackupManifest, progress:
 
 async def main() -> dict[str, Any]:
     """Run the task in the environment, and serve its progress."""
-    progress = Progress()
-    async with EtcdClient() as client, await progress.serve():
+    async with EtcdClient() as client, served_progress() as progress:
         return await save(Task.parse(os.environ[TASK_VARIABLE]), open_store(os.environ), client, progress)
