@@ -70,7 +70,7 @@ def upload_claim(
     Raises:
         CommandError: `storage_size` is too small for the file and the current database.
     """
-    database_bytes = max((member.db_size.bytes for member in cluster.status.members if member.db_size), default=0)
+    database_bytes = cluster.status.largest_database_bytes
     needed_bytes = upload.size + (database_bytes if safety_snapshot else 0)
     if storage_size is None:
         largest_bytes = max(database_bytes, cluster.spec.options.quota_backend_bytes.bytes) if safety_snapshot else 0

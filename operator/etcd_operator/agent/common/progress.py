@@ -35,10 +35,6 @@ class Progress:
         self.done = done
         self.total = total
 
-    async def serve(self, port: int = PROGRESS_PORT) -> asyncio.Server:
-        """Listen on all addresses; the caller closes the server."""
-        return await serve_reports(lambda: self, port)
-
 
 @contextlib.asynccontextmanager
 async def served_progress() -> AsyncIterator[Progress]:
@@ -46,7 +42,7 @@ async def served_progress() -> AsyncIterator[Progress]:
     progress = Progress()
     async with contextlib.AsyncExitStack() as cleanup:
         try:
-            await cleanup.enter_async_context(await progress.serve())
+            await cleanup.enter_async_context(await serve_reports(lambda: progress))
         except OSError as error:
             print(f"Cannot report the progress: {error}")
         yield progress

@@ -276,6 +276,11 @@ class EtcdClusterStatus(ResourceStatus):
     """
 
     @property
+    def largest_database_bytes(self) -> int:
+        """The size of the largest database file, or 0 if no member has a size."""
+        return max((member.db_size.bytes for member in self.members if member.db_size), default=0)
+
+    @property
     def is_down_for_hibernation(self) -> bool:
         """Whether clients cannot write because of a hibernation. False while a requested hibernation is refused."""
         is_available = any(entry.type == "Available" and entry.status == "True" for entry in self.conditions)

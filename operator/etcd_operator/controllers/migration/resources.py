@@ -17,7 +17,6 @@ from etcd_operator.api.store import RestoreLocation, Store, VolumeStore
 from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
 from etcd_operator.core.helper.progress import Stage
-from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings, recorded_settings
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import (
@@ -32,10 +31,9 @@ from etcd_operator.core.kube.names import (
 )
 from etcd_operator.core.kube.network_policy import (
     allow_dns,
-    allow_from,
     allow_object_store,
+    allow_progress_reads,
     allow_to,
-    operator_pods,
     pods,
     policy_spec,
 )
@@ -220,7 +218,7 @@ class Builder:
         members = pods(selector_labels(self.migration.spec.cluster_ref.name))
         egress = [allow_to(members, CLIENT_PORT), *allow_dns(), allow_object_store(access)]
         selector = {"matchLabels": {MIGRATION_LABEL: self.migration.metadata.name, MANAGED_BY_LABEL: MANAGER}}
-        ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
+        ingress = [allow_progress_reads(operator_namespace)]
         spec = policy_spec(selector, ingress=ingress, egress=egress)
         return self._manifest("networking.k8s.io/v1", "NetworkPolicy", policy_name(self.migration), spec)
 

@@ -33,10 +33,9 @@ from etcd_operator.core.kube.names import (
 )
 from etcd_operator.core.kube.network_policy import (
     allow_dns,
-    allow_from,
     allow_object_store,
+    allow_progress_reads,
     allow_to,
-    operator_pods,
     pods,
     policy_spec,
 )
@@ -131,7 +130,7 @@ def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, oper
     if cluster.access.network_policy == "Disabled":
         return None
     name, selector = schedule.spec.cluster_ref.name, {"matchLabels": recorder_selector(schedule)}
-    ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
+    ingress = [allow_progress_reads(operator_namespace)]
     egress = [allow_to(pods(labels), CLIENT_PORT) for labels in (proxy_selector(name), selector_labels(name))]
     if schedule.spec.store.volume is None:
         egress.append(allow_object_store(cluster.access))

@@ -13,13 +13,13 @@ from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
 from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress
-from etcd_operator.core.helper.protocol import PROGRESS_PORT, ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
 from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status, task_containers
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
-from etcd_operator.core.kube.network_policy import allow_dns, allow_from, allow_object_store, operator_pods, policy_spec
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_progress_reads, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.kube.warning_events import WarningEvent
@@ -124,7 +124,7 @@ class StoreTask:
             return None
         labels = {**self.settings.pod_template.metadata.get("labels", {}), **purpose_labels(Purpose.STORE)}
         selector = {"matchLabels": {STORE_POD_LABEL: self.name}}
-        ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)] if self.stages else []
+        ingress = [allow_progress_reads(operator_namespace)] if self.stages else []
         return {
             "apiVersion": "networking.k8s.io/v1",
             "kind": "NetworkPolicy",

@@ -31,7 +31,7 @@ from etcd_operator.agent.backup.member_choice import (
 )
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.common.progress import Progress, serve_reports
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.bucket import _create_obstore
@@ -373,7 +373,7 @@ def test_sigterm_runs_cleanup_and_is_reported(tmp_path: Path, monkeypatch: pytes
 
 
 async def test_progress_is_served_over_tcp() -> None:
-    async with await Progress(phase="Saving", done=3, total=9).serve(port=0) as server:
+    async with await serve_reports(lambda: Progress(phase="Saving", done=3, total=9), port=0) as server:
         port = next(item for item in server.sockets if item.family == socket.AF_INET).getsockname()[1]
         assert await fetch_progress("127.0.0.1", port) == ProgressReport(phase="Saving", done=3, total=9)
     assert await fetch_progress("127.0.0.1", port) is NoProgress.UNKNOWN

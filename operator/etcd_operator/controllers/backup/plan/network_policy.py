@@ -7,15 +7,13 @@ from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.store_pod import has_extra_containers
-from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, selector_labels
 from etcd_operator.core.kube.network_policy import (
     allow_dns,
-    allow_from,
     allow_object_store,
+    allow_progress_reads,
     allow_to,
-    operator_pods,
     pods,
     policy_spec,
 )
@@ -39,7 +37,7 @@ def build_job_policy(observed: Observation, job: Manifest, operator_namespace: s
     egress = [allow_to(members, CLIENT_PORT), *allow_dns()]
     if observed.backup.spec.store.volume is None:
         egress.append(allow_object_store(access))
-    ingress = [allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)]
+    ingress = [allow_progress_reads(operator_namespace)]
     selector = {"matchLabels": {JOB_NAME_LABEL: job["metadata"]["name"]}}
     spec = policy_spec(selector, ingress=ingress, egress=None if _leaves_egress_to_namespace(observed) else egress)
     return {

@@ -6,7 +6,7 @@ The metrics of a healthy cluster are read only after clients have written to it,
 """
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -14,15 +14,13 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.clients.prober import Prober
 from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
+from etcd_operator.controllers.cluster.state.snapshot_transfers import TransferHistory
 from etcd_operator.core.etcd.errors import ErrorKind
-from etcd_operator.core.etcd.model import Endpoint, MemberMetrics, MemberProbe
+from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.names import METRICS_PORT
 
 #: The shortest interval between two samples, and the fewest client writes in it.
 SAMPLE_INTERVAL, MIN_REVISIONS = timedelta(seconds=8), 3
-#: How long a snapshot transfer counts without another sample of its member, which may be too busy to answer each time.
-TRANSFER_TTL = timedelta(seconds=60)
 
 
 class DiskMonitor:
@@ -31,10 +29,7 @@ class DiskMonitor:
     def __init__(self) -> None:
         self._disks: dict[int, Disk] = {}
         self._leaderless_ids: frozenset[int] = frozenset()
-        #: By member ID, with the time of the sample.
-        self._transfers: dict[int, tuple[datetime, SnapshotTransfer]] = {}
-        #: By member ID, the bytes that the pod had received at its last sample without a transfer.
-        self._earlier_bytes: dict[int, int] = {}
+        self._transfers = TransferHistory()
         self._sampled_at: datetime | None = None
         self._revision: int | None = None
 
@@ -55,23 +50,11 @@ class DiskMonitor:
         self._revision = revision
         samples = (await prober.metrics({name: _metrics_address(item) for name, item in endpoints.items()})).values()
         self._leaderless_ids = frozenset(sample.member_id for sample in samples if not sample.has_leader)
-        self._track_transfers(samples, now)
+        self._transfers = self._transfers.after_samples(samples, now)
         for sample in samples:
             if disk := self._disks.get(sample.member_id):
                 self._disks[sample.member_id] = disk.after_sample(sample, now)
         return any(disk.is_slow or disk.was_last_interval_slow for disk in self._disks.values())
-
-    def _track_transfers(self, samples: Collection[MemberMetrics], now: datetime) -> None:
-        earlier = self._earlier_bytes
-        self._earlier_bytes = {member_id: earlier.get(member_id, 0) for member_id in self._transfers}
-        for sample in samples:
-            earlier_bytes = earlier.get(sample.member_id, 0)
-            if transfer := SnapshotTransfer.of(sample, earlier_bytes):
-                self._transfers[sample.member_id] = (now, transfer)
-                self._earlier_bytes[sample.member_id] = earlier_bytes
-            else:
-                self._transfers.pop(sample.member_id, None)
-                self._earlier_bytes[sample.member_id] = sample.network_received_bytes or 0
 
     def add_to(self, observed: Observation) -> Observation:
         """Return the observation with the disks. Only the members in the status are tracked from now on."""
@@ -81,9 +64,8 @@ class DiskMonitor:
         responding_ids = {answer.status.member_id for answer in observed.answers.values() if answer.status}
         self._leaderless_ids -= responding_ids
         if not any(map(_has_timed_out, observed.answers.values())):
-            self._transfers = {}  # No further sample may follow.
-        self._transfers = {key: item for key, item in self._transfers.items() if observed.at - item[0] < TRANSFER_TTL}
-        transfers = {member_id: transfer for member_id, (_, transfer) in self._transfers.items()}
+            self._transfers = self._transfers.without_transfers()  # No further sample may follow.
+        transfers = self._transfers.at(observed.at)
         return replace(
             observed, disks=dict(self._disks), leaderless_ids=self._leaderless_ids, snapshot_transfers=transfers
         )

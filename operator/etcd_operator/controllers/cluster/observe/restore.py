@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from datetime import datetime
-from itertools import islice
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreRequest
@@ -86,11 +85,10 @@ class RestoreObserver:
 
     async def read_staging_progress(self, objects: Objects) -> dict[str, TaskProgress]:
         """Return the progress of the pods that write a new data directory, by pod name."""
-        pods = {name: pod for name, pod in objects.other_pods.items() if stages_of(pod) and not pod.is_terminating}
-        results = await asyncio.gather(
-            *(self._progress.measure(stages_of(pod), pod) for pod in islice(pods.values(), _MAX_STAGING_PODS))
-        )
-        return {name: progress for name, progress in zip(pods, results, strict=False) if progress}
+        pods = (pod for pod in objects.other_pods.values() if not pod.is_terminating)
+        staging = [(pod, stages) for pod in pods if (stages := stages_of(pod))][:_MAX_STAGING_PODS]
+        results = await asyncio.gather(*(self._progress.measure(stages, pod) for pod, stages in staging))
+        return {pod.name: progress for (pod, _), progress in zip(staging, results, strict=True) if progress}
 
     async def read_restored_keys(
         self,

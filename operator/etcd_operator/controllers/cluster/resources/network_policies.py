@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
 from etcd_operator.controllers.cluster.resources.haproxy import STATS_PORT
 from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.helper.protocol import PROGRESS_PORT, RELAY_PORT
+from etcd_operator.core.helper.protocol import RELAY_PORT
 from etcd_operator.core.kube.names import (
     CLIENT_OF,
     CLIENT_PORT,
@@ -28,6 +28,7 @@ from etcd_operator.core.kube.network_policy import (
     allow_dns,
     allow_from,
     allow_object_store,
+    allow_progress_reads,
     allow_to,
     namespace,
     operator_pods,
@@ -100,7 +101,7 @@ def _restore_policy(applied: AppliedCluster) -> Manifest:
     selector = {"matchLabels": cluster, "matchExpressions": [purposes]}
     ingress = [
         allow_from([staging_pods], RELAY_PORT),
-        allow_from([operator_pods(applied.operator_namespace)], PROGRESS_PORT),
+        allow_progress_reads(applied.operator_namespace),
     ]
     egress = [allow_to(relay, RELAY_PORT), allow_object_store(applied.spec.access), *allow_dns()]
     return _policy(applied, applied.names.restore_policy, selector, ingress, egress)

@@ -65,8 +65,7 @@ def fleet_entry(annotations: Mapping[str, str], status: EtcdClusterStatus, now: 
 
 def rollout_timeout(status: EtcdClusterStatus) -> timedelta:
     """Return the time limit of a rollout, in which each member loads its database."""
-    size_bytes = max((member.db_size.bytes for member in status.members if member.db_size), default=0)
-    return ROLLOUT_TIMEOUT + len(status.members) * time_for_data(size_bytes)
+    return ROLLOUT_TIMEOUT + len(status.members) * time_for_data(status.largest_database_bytes)
 
 
 def is_queued(status: EtcdClusterStatus) -> bool:

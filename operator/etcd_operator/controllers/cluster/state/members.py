@@ -277,11 +277,6 @@ class Membership:
         return sum(member.report is not None for member in self.members)
 
     @property
-    def database_bytes(self) -> int:
-        """The size of the largest database, or 0 if no member responds."""
-        return max((member.report.db_size for member in self.members if member.report), default=0)
-
-    @property
     def quorum_size(self) -> int:
         return self.voter_count // 2 + 1
 

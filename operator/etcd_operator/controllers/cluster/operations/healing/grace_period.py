@@ -20,6 +20,7 @@ from etcd_operator.controllers.cluster.operations.membership.data_loss import de
 from etcd_operator.controllers.cluster.operations.membership.leadership import have_moves_failed
 from etcd_operator.controllers.cluster.operations.membership.learners import is_stuck_learner, join_timeout
 from etcd_operator.controllers.cluster.operations.rollout.restart import is_unready_after_update
+from etcd_operator.controllers.cluster.state.applied.quota import largest_database_bytes
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_been_ready, has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.members import MemberState
@@ -114,7 +115,7 @@ def remediation_due_at(state: ClusterState, member: MemberState) -> datetime | N
     if started_at:
         times.append(started_at + STARTUP_GRACE_PERIOD)
     if member.role == "Voter" and _may_be_busy_with_data(state, member):
-        times[0] += time_for_data(state.membership.database_bytes)
+        times[0] += time_for_data(largest_database_bytes(state.observed))
     if remediation is Remediation.RESTART and started_at:
         times.append(started_at + startup + delay)
     if remediation is Remediation.REPLACE and member.active_pod:

@@ -6,6 +6,7 @@ leader's snapshot, so its time limit grows with the database.
 
 from datetime import timedelta
 
+from etcd_operator.controllers.cluster.state.applied.quota import largest_database_bytes
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import POD_CREATION_TIMEOUT, MemberState, is_termination_overdue
 from etcd_operator.core.etcd.durations import time_for_data
@@ -36,4 +37,4 @@ def is_stuck_learner(state: ClusterState, member: MemberState) -> bool:
 
 def join_timeout(state: ClusterState) -> timedelta:
     """Return how long after its start a learner must have caught up."""
-    return MIN_JOIN_TIMEOUT + time_for_data(state.membership.database_bytes)
+    return MIN_JOIN_TIMEOUT + time_for_data(largest_database_bytes(state.observed))

@@ -21,5 +21,4 @@ def quota_problems(observed: Observation, running: EtcdClusterSpec) -> list[str]
 def largest_database_bytes(observed: Observation) -> int:
     """Return the size of the largest database file. If no member responds, use the sizes in the status."""
     sizes = [answer.status.db_size for answer in observed.answers.values() if answer.status]
-    reported = (member.db_size.bytes for member in observed.cluster.status.members if member.db_size)
-    return max(sizes or reported, default=0)
+    return max(sizes, default=observed.cluster.status.largest_database_bytes)

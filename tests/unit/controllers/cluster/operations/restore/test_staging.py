@@ -18,6 +18,7 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
     requested_restore,
 )
 from etcd_operator.controllers.cluster.operations.restore.staging import stage_restore
+from etcd_operator.controllers.cluster.operations.restore.volumes import next_retry_time
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
@@ -536,6 +537,16 @@ def test_bootstrap_from_backup_never_starts_empty_cluster() -> None:
         step.manifest for step in plan.steps if isinstance(step, Apply) and step.manifest["kind"] == "ConfigMap"
     )
     assert all('"existing"' in text and '"new"' not in text for text in files["data"].values())
+
+
+@pytest.mark.parametrize(("for_migration", "seconds"), [(False, 300), (True, 5)])
+def test_retry_delay_grows_with_the_age_of_a_restore_except_in_a_migration(for_migration: bool, seconds: int) -> None:
+    terminated = {"terminated": {"exitCode": 1, "finishedAt": timestamp(NOW)}}
+    metadata = {"name": "a-0-restore", "creationTimestamp": timestamp(NOW - timedelta(minutes=1))}
+    pod = Pod({"metadata": metadata, "status": {"containerStatuses": [{"name": "finish", "state": terminated}]}})
+    since = timestamp(NOW - timedelta(hours=1))
+    restore = PendingRestore(id="one", request_hash="", phase="Staging", since=since, for_migration=for_migration)
+    assert next_retry_time(pod, restore, NOW) == NOW + timedelta(seconds=seconds)
 
 
 def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
