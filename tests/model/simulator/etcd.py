@@ -12,7 +12,7 @@ import posixpath
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
 
 import yaml
 
@@ -167,6 +167,8 @@ class Process:
     frozen: bool = False
     #: Whether it passes the liveness probe while frozen, so that the kubelet does not kill it.
     passes_liveness: bool = False
+    #: What it loads while it is frozen: its own database at startup, or the leader's snapshot.
+    loading: Literal["database", "snapshot"] | None = None
     lagging: bool = False
     #: Whether a write to its database hangs. It still takes part in Raft, but applies nothing and reports no status.
     stalled: bool = False
@@ -338,10 +340,17 @@ class Etcd:
             return Data(cluster_id=cluster, member_id=own.id, membership=membership, joined=True)
         raise EtcdExitedError(BOOTSTRAP_GUARD_ERROR)
 
+    def load_slowly(self, pod: str, work: Literal["database", "snapshot"]) -> None:
+        """Keep a running member busy with its data until `end_faults`, or until it restarts."""
+        if process := self.processes.get(pod):
+            process.frozen = process.passes_liveness = True
+            process.loading = work
+
     def end_faults(self) -> None:
         """End the faults of the processes, their disks and the network."""
         for process in self.processes.values():
             process.frozen = process.lagging = process.stalled = process.lacks_addresses = False
+            process.loading = None
         self.fsync_seconds.clear()
         self.cut_links.clear()
         self.is_dns_down = False
@@ -592,13 +601,14 @@ class Etcd:
     def metrics(self, address: str) -> MemberMetrics | None:
         """Return the metrics at a pod's IP address. Unlike the status, they do not depend on the database."""
         process = next((member for member in self.processes.values() if member.address == address), None)
-        if process is None or process.frozen:
+        if process is None or (process.frozen and process.loading != "snapshot"):
             return None
         return MemberMetrics(
             member_id=process.data.member_id,
             has_leader=self.leader_of(process) is not None,
             log_syncs=process.fsyncs,
             database_commits=Timings(),
+            is_receiving_snapshot=process.loading == "snapshot",
         )
 
     def report(self, process: Process) -> MemberReport:

@@ -440,6 +440,8 @@ class Controllers:
 
     def _probe_readiness(self, pod: Manifest) -> None:
         process = self.etcd.processes.get(pod["metadata"]["name"])
+        if process is not None:
+            self._report_startup(pod, has_started=process.loading != "database")
         ready = process is not None and not process.frozen and self.etcd.passes_readiness(process)
         conditions = [{"type": "Ready", "status": str(ready)}]
         crashing = [entry["name"] for entry in pod["spec"]["containers"] if entry["name"] in self.crashing_sidecars]
@@ -453,6 +455,12 @@ class Controllers:
         if pod["status"].get("conditions") != conditions:
             pod["status"]["conditions"] = conditions
             self.store.touch(pod)
+
+    def _report_startup(self, pod: Manifest, *, has_started: bool) -> None:
+        for status in pod["status"].get("containerStatuses") or []:
+            if status["name"] == "etcd" and "running" in status["state"] and status["started"] != has_started:
+                status["started"] = has_started
+                self.store.touch(pod)
 
     def _report_sidecars(self, pod: Manifest, crashing: list[str], *, is_etcd_ready: bool) -> None:
         statuses = pod["status"].get("containerStatuses") or []

@@ -1,7 +1,7 @@
 """Members that are slow, stalled or partly cut off get the cheapest remedy that works, and only once."""
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Literal
 
 import pytest
 
@@ -300,3 +300,29 @@ def test_rollout_does_not_stop_the_only_member_that_reaches_both_others(world: W
     world.tick(1800)
     world.settle()
     assert (member_ids(world), bridge in world.deleted_pods) == (before, True)
+
+
+# --- Members that load a large database
+
+
+@pytest.mark.parametrize(
+    ("work", "message"), [("database", "is starting"), ("snapshot", "is receiving the leader's snapshot")]
+)
+def test_loading_member_gets_time_for_its_data_but_not_forever(
+    world: World, work: Literal["database", "snapshot"], message: str
+) -> None:
+    for process in world.etcd.processes.values():
+        process.data.size = 2**30
+    name = followers(world)[0]
+    process, before = world.etcd.processes[name], member_ids(world)
+
+    world.etcd.load_slowly(name, work)
+    run(world, 240)
+
+    assert world.etcd.processes[name] is process
+    assert message in member_status(world, name)["message"]
+
+    run(world, 600, until=lambda: world.etcd.processes.get(name) is not process)
+    assert world.etcd.processes.get(name) is not process
+    world.settle()
+    assert member_ids(world) == before

@@ -178,6 +178,9 @@ MISHAPS: dict[str, Action] = {
     "writes fail or crash the operator": _fail_writes,
     "a watch lags or fails": _break_watch,
     "a member hangs": lambda scene: scene.world.faults.hang_members([scene.any_member()]),
+    "a member loads its data slowly": lambda scene: scene.world.etcd.load_slowly(
+        scene.any_member(), "database" if scene.chance() else "snapshot"
+    ),
     "a disk stalls": lambda scene: scene.world.faults.stall_disk(scene.any_member()),
     "a disk is slow": lambda scene: scene.world.etcd.fsync_seconds.update({scene.any_member(): 0.2}),
     "a link is cut": lambda scene: scene.world.etcd.cut_links.add(
