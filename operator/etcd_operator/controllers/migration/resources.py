@@ -16,7 +16,7 @@ from etcd_operator.api.restore import EtcdRestoreSpec, RestoreFrom
 from etcd_operator.api.store import RestoreLocation, Store, VolumeStore
 from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
-from etcd_operator.core.helper.progress import Stage
+from etcd_operator.core.helper.progress import Stage, allow_progress_reads
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings, recorded_settings
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import (
@@ -29,14 +29,7 @@ from etcd_operator.core.kube.names import (
     Names,
     selector_labels,
 )
-from etcd_operator.core.kube.network_policy import (
-    allow_dns,
-    allow_object_store,
-    allow_progress_reads,
-    allow_to,
-    pods,
-    policy_spec,
-)
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.migration.protocol import (
     MIGRATION_TASK_VARIABLE,

@@ -19,6 +19,7 @@ from etcd_operator.core.backup.store_access import (
 from etcd_operator.core.backup.store_pod import has_extra_containers, owned_metadata, store_container, store_pod_name
 from etcd_operator.core.continuous.protocol import RecorderTask
 from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
+from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE
 from etcd_operator.core.helper.settings import apply_settings, helper_settings, layer_settings
 from etcd_operator.core.kube.compare import digest
@@ -31,14 +32,7 @@ from etcd_operator.core.kube.names import (
     proxy_selector,
     selector_labels,
 )
-from etcd_operator.core.kube.network_policy import (
-    allow_dns,
-    allow_object_store,
-    allow_progress_reads,
-    allow_to,
-    pods,
-    policy_spec,
-)
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
 
 #: By default, a pod stays on a failed node for five minutes. A kube-apiserver compacts the history after that time.

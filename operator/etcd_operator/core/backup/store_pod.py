@@ -12,14 +12,14 @@ from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
-from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress
+from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress, allow_progress_reads
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
 from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status, task_containers
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
-from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_progress_reads, policy_spec
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.kube.warning_events import WarningEvent

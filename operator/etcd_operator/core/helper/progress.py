@@ -9,7 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from etcd_operator.core.helper.protocol import Phase
+from etcd_operator.core.helper.protocol import PROGRESS_PORT, Phase
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.network_policy import allow_from, operator_pods
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.percentage import format_percentage
 
@@ -74,3 +76,8 @@ def measure_progress(stages: Sequence[Stage], pod: Pod, report: ProgressReport |
                 return TaskProgress((later_index + done) / len(stages), later.activity)
         return TaskProgress(index / len(stages), stage.activity)
     return None
+
+
+def allow_progress_reads(operator_namespace: str) -> Manifest:
+    """Build the ingress rule of a NetworkPolicy that lets the operator read the reports of a helper pod."""
+    return allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)

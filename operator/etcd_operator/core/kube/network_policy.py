@@ -6,7 +6,6 @@ Rules use port numbers, because some network plugins do not support named ports,
 from collections.abc import Sequence
 
 from etcd_operator.api.cluster.access import AccessSpec, NetworkPolicyPeer
-from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
 #: Set by Kubernetes on every namespace.
@@ -32,11 +31,6 @@ def policy_spec(selector: Manifest, *, ingress: Sequence[Manifest], egress: Sequ
 def allow_from(peers: Sequence[Manifest], *ports: int) -> Manifest:
     """Build an ingress rule for TCP ports. Empty `peers` allows all sources."""
     return {"from": list(peers), "ports": _tcp(ports)} if peers else {"ports": _tcp(ports)}
-
-
-def allow_progress_reads(operator_namespace: str) -> Manifest:
-    """Build the ingress rule that lets the operator read the progress of a helper pod."""
-    return allow_from([operator_pods(operator_namespace)], PROGRESS_PORT)
 
 
 def allow_to(peer: Manifest, *ports: int) -> Manifest:

@@ -7,16 +7,10 @@ from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.store_pod import has_extra_containers
+from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, selector_labels
-from etcd_operator.core.kube.network_policy import (
-    allow_dns,
-    allow_object_store,
-    allow_progress_reads,
-    allow_to,
-    pods,
-    policy_spec,
-)
+from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
 from etcd_operator.core.steps import ApplyPolicy, Delete, Step
 
 _EGRESS_NOT_GRANTED = Event(

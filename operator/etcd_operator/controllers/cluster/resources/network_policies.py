@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
 from etcd_operator.controllers.cluster.resources.haproxy import STATS_PORT
 from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.helper.protocol import RELAY_PORT
 from etcd_operator.core.kube.names import (
     CLIENT_OF,
@@ -28,7 +29,6 @@ from etcd_operator.core.kube.network_policy import (
     allow_dns,
     allow_from,
     allow_object_store,
-    allow_progress_reads,
     allow_to,
     namespace,
     operator_pods,
