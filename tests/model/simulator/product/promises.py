@@ -378,11 +378,14 @@ class Promises:
         if tenant in self._ledger.moving_tenants and self._world.api_servers[tenant].instances:
             self._ledger.moving_tenants.remove(tenant)
             self._ledger.of_tenant[tenant] &= self._ledger.written_to[expected.get(PODS, expected[""])]
-        for instance in self._world.api_servers[tenant].instances.values():
+        for pod, instance in self._world.api_servers[tenant].instances.items():
             if instance.etcd is None:
                 continue
             actual = {resource: cluster_of(member.name) for resource, member in instance.members.items()}
-            is_bound = actual == expected and instance.prefix == spec["prefix"]
+            misplaced = {resource for resource, _ in actual.items() ^ expected.items()}
+            if is_terminating(self._world.store.get("Pod", pod) or {"metadata": {}}):
+                misplaced -= {"/events"}  # Events expire, so a binding does not wait for a stopping pod's last ones.
+            is_bound = not misplaced and instance.prefix == spec["prefix"]
             require(2, is_bound, f"binding {tenant} is Ready, but its API server uses {actual}")
             lost = self._ledger.of_tenant[tenant] - instance.etcd.data.keys
             require(2, not lost, f"binding {tenant} is Ready, but its API server lacks {_some(lost)}")
