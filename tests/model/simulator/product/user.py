@@ -234,8 +234,6 @@ class User:
     def fill(self, cluster: str, keys: int) -> None:
         for _ in range(keys):
             self._world.write(cluster)
-        # The next step may skip hours, and a recorder would take that for the time of these writes.
-        self._world.recorders.run()
 
     def delete_all_keys(self, cluster: str) -> None:
         if (leader := self._world.leader(cluster)) and self._world.etcd.passes_readiness(leader):

@@ -110,6 +110,9 @@ class ProductWorld:
 
     def step(self, seconds: float = 1.0) -> list[str]:
         """Advance the clock, and run everything once. Return the operator's writes."""
+        if seconds > 1:
+            # A recorder receives a write at once. Without this, it would date the user's last writes after the jump.
+            self.recorders.run()
         self.now += timedelta(seconds=seconds)
         self.steps += 1
         self._run_kubernetes()
