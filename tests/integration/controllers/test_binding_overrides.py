@@ -91,8 +91,13 @@ async def test_each_resource_is_stored_in_its_etcd_with_the_main_certificate(
             "etcd-prefix": PREFIX,
             OVERRIDES_FLAG: str(format_overrides(dict.fromkeys(resources, (url, url)))),
         }
+
+        async def has_identity_lease() -> bool:
+            return any(key.encode().startswith(lease_key_prefixes(PREFIX)[0]) for key in await keys_of(second))
+
         with closing(ApiServer(tmp_path / "guest", etcd=flags, version=kubernetes_version)) as guest:
             await asyncio.to_thread(guest.start)
+            await until(has_identity_lease)  # Kubernetes 1.37 deletes this Lease when the API server stops.
             for resource in resources:
                 await create(guest, resource, "probe", BODIES.get(resource.partition(".")[0], {}))
             await create(guest, "events.events.k8s.io", "new-group", NEW_EVENT)
@@ -102,6 +107,5 @@ async def test_each_resource_is_stored_in_its_etcd_with_the_main_certificate(
     for prefix in prefixes:
         assert any(key.startswith(prefix) and key.endswith("/probe") for key in second_keys), prefix
     assert f"{PREFIX}/events/default/new-group" in second_keys
-    assert any(key.encode().startswith(lease_key_prefixes(PREFIX)[0]) for key in second_keys)
     assert f"{PREFIX}/namespaces/default" in main_keys
     assert not [key for key in main_keys if key.startswith(prefixes)]
