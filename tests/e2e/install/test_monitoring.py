@@ -10,7 +10,7 @@ import pytest
 
 from devtools.kube import Cluster
 from devtools.s3_server import S3Server
-from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
+from e2e.framework.backups import apply_backup, s3_store, start_recording, wait_backup_state
 from e2e.framework.cluster import Etcd, suspend_operator
 from e2e.framework.prometheus import Prometheus, run_prometheus
 from support.monitoring import FILES
@@ -45,7 +45,7 @@ def test_dashboard_has_data_and_quorum_loss_alerts_without_operator(
 ) -> None:
     labels = f'etcd_namespace="{etcd.namespace}", etcd_cluster="{etcd.name}"'
     etcd.create(proxy={"enabled": True, "replicas": 1})
-    apply_s3_secrets(etcd, s3)
+    start_recording(etcd, s3)
     apply_backup(etcd, "manual", s3_store(s3))
     wait_backup_state(etcd, "manual", "Completed")
     prometheus.wait(f"count(up{{{labels}}} == 1) == 4")
@@ -66,7 +66,8 @@ def test_dashboard_has_data_and_quorum_loss_alerts_without_operator(
     (after,) = prometheus.wait(last_backup)
     assert after["value"][1] == before["value"][1]
 
-    etcd.cluster.delete("etcdbackups", etcd.namespace, "manual")
+    etcd.cluster.delete("etcdbackupschedules", etcd.namespace, etcd.name)
+    etcd.cluster.kubectl("delete", "etcdbackups", "-n", etcd.namespace, "--all")
     etcd.delete()
     # Pending alerts remain until their lookback windows have passed.
     prometheus.wait(f'absent({{{labels}, job=~".+"}})')
