@@ -141,6 +141,7 @@ def use_provided_ca(etcd: Etcd, side: str, secret: str) -> None:
     etcd.patch({"spec": {"tls": {side: {"mode": "Provided", "secretRef": {"name": secret}}}}})
 
 
+@pytest.mark.platform
 def test_provided_ca_replaces_generated_ca_under_load(etcd: Etcd) -> None:
     etcd.create(tls={"client": {"rotationGracePeriod": "5s"}})
     etcd.put("kept", "yes")
@@ -218,6 +219,7 @@ def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
     return etcd.cluster.kubectl("-n", namespace, "exec", name, "--", *ETCDCTL, *arguments).strip()
 
 
+@pytest.mark.platform
 def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) -> None:
     etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop, "not-there"]}])
     etcd.wait_condition(

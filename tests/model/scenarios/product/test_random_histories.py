@@ -6,7 +6,7 @@ from model.profiles import PROFILE
 from model.simulator.product.history import run_history
 
 #: `hack/test all` has no time for the histories from this one on.
-FIRST_PLATFORM_SEED = 60
+FIRST_PLATFORM_SEED = 24
 SEEDS = [
     pytest.param(seed, marks=pytest.mark.platform if seed >= FIRST_PLATFORM_SEED else ())
     for seed in range(PROFILE.product_histories)
