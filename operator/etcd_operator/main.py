@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import logging
 import os
+import resource
 import signal
 import sys
 from collections.abc import Callable, Coroutine, Sequence
@@ -115,6 +116,7 @@ def main() -> None:
 
 async def serve(settings: Settings, controller_factory: ControllerFactory) -> int:
     """Run the operator until SIGTERM or SIGINT and return the exit code, unless the process re-executes itself."""
+    _raise_open_file_limit()
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -134,6 +136,13 @@ async def serve(settings: Settings, controller_factory: ControllerFactory) -> in
         return 1
     log.info("operator.stopped")
     return 0
+
+
+def _raise_open_file_limit() -> None:
+    """Allow a connection to every member of a large fleet. With containerd 2, the soft limit is usually 1,024."""
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard_limit != resource.RLIM_INFINITY:  # macOS reports this value, and may reject it as a soft limit.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 def _restart_process() -> NoReturn:
