@@ -1,6 +1,6 @@
 # Build with: docker build -f Containerfile -t external-etcd-operator .
 # BASE is the runtime image. BUILD_BASE must have pip, and the same Python version at the same path.
-ARG BASE=docker.io/library/python:3.13-slim-bookworm
+ARG BASE=docker.io/library/python:3.13-slim-trixie
 ARG BUILD_BASE=${BASE}
 
 # Install the dependencies in a separate layer, so that code changes do not rebuild it.

@@ -60,7 +60,10 @@ class HostedApiServer:
                 "replicas": replicas,
                 "selector": {"matchLabels": {"app": NAME}},
                 "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
-                "template": {"metadata": {"labels": {"app": NAME}}, "spec": _pod(self._image(NAME), arguments)},
+                "template": {
+                    "metadata": {"labels": {"app": NAME}},
+                    "spec": api_server_pod(self._image(NAME), arguments),
+                },
             },
         }
         return [secret, deployment]
@@ -168,9 +171,12 @@ class HostedApiServer:
         }
 
 
-def _pod(image: str, arguments: tuple[str, ...]) -> Manifest:
+def api_server_pod(image: str, arguments: tuple[str, ...]) -> Manifest:
+    """Build the pod spec, which satisfies the restricted Pod Security Standard."""
     base_flags = tuple(f"--{name}={value}" for name, value in _BASE_FLAGS.items())
     probe = {"path": "/readyz", "port": 6443, "scheme": "HTTPS"}
+    # The published program has this file capability. Linux refuses to run it without, whichever port it uses.
+    capabilities = {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]}
     return {
         "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
         "terminationGracePeriodSeconds": 10,
@@ -182,7 +188,7 @@ def _pod(image: str, arguments: tuple[str, ...]) -> Manifest:
                 "command": ["kube-apiserver"],
                 "args": [*base_flags, *arguments],
                 "resources": {"requests": {"cpu": "50m", "memory": "256Mi"}},
-                "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+                "securityContext": {"allowPrivilegeEscalation": False, "capabilities": capabilities},
                 "readinessProbe": {"httpGet": probe, "periodSeconds": 1, "failureThreshold": 3, "timeoutSeconds": 5},
                 "volumeMounts": [
                     {"name": "keys", "mountPath": "/keys", "readOnly": True},

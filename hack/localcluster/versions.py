@@ -18,8 +18,9 @@ CONTAINERD_SUITE: Final = "trixie"
 OLDEST_GLIBC: Final = (2, 34)
 #: The Debian release that provides the C library and nft in the Kubernetes images.
 KUBERNETES_BASE_SUITE: Final = "bookworm"
-#: The Debian release of the local operator image. It has the Python version of the Containerfile's default base.
+#: The Debian release and the Python version of the Containerfile's default base, and of its stand-in.
 OPERATOR_BASE_SUITE: Final = "trixie"
+OPERATOR_PYTHON: Final = "3.13"
 
 HELM: Final = "4.2.0"
 #: The oldest Helm that the chart is tested with.

@@ -10,10 +10,10 @@ from localcluster.build.cache import PIP_INSTALL, digest, entry, log_file, run
 from localcluster.build.operatorimage import BASE_PACKAGES, ROOT
 from localcluster.progress import Progress
 
-#: The wheels that the released image can use. It has glibc 2.36.
+#: The wheels that the released image can use. It has glibc 2.41.
 WHEEL_PLATFORMS = (
     "--platform=manylinux2014_aarch64",
-    *(f"--platform=manylinux_2_{minor}_aarch64" for minor in range(17, 37)),
+    *(f"--platform=manylinux_2_{minor}_aarch64" for minor in range(17, 42)),
 )
 
 

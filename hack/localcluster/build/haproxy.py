@@ -5,14 +5,11 @@ The host then runs the same binary as the pods. Installing the package instead w
 
 from __future__ import annotations
 
-import json
-import tarfile
-import tempfile
 from pathlib import Path
 
-from localcluster.build import images
+from localcluster import versions
+from localcluster.build import images, pack
 from localcluster.build.cache import entry
-from localcluster.host.shell import run
 from localcluster.progress import Progress
 
 #: The path of the binary in the image.
@@ -27,18 +24,6 @@ def ensure_root(progress: Progress) -> Path:
 
     def unpack(folder: Path) -> None:
         with progress.step("Unpacking HAProxy (once)", estimate=2):
-            _unpack(archive, folder)
+            pack.unpack_image(archive, versions.HAPROXY_IMAGE, folder)
 
     return entry("haproxy", archive.parent.name, unpack, keep=1)
-
-
-def _unpack(archive: Path, folder: Path) -> None:
-    """Unpack the layers of a docker-archive with a single image, without its devices."""
-    with tempfile.TemporaryDirectory(dir=folder.parent, prefix=".layers-") as layers:
-        run(["tar", "-x", "-f", archive, "-C", layers])
-        with tarfile.open(archive) as tar:
-            manifest = tar.extractfile("manifest.json")
-            assert manifest is not None
-            (image,) = json.load(manifest)
-        for layer in image["Layers"]:
-            run(["tar", "-x", "-f", Path(layers, layer), "-C", folder, "--exclude=./dev/*"])

@@ -19,8 +19,8 @@ from pathlib import Path
 from localcluster import versions
 from localcluster.build import debian, pack
 from localcluster.build.cache import cache_dir, digest, entry, log_file, run
-from localcluster.build.images import DISTROLESS
-from localcluster.build.pack import Image, Layer, write_archive
+from localcluster.build.images import BASE_FILES
+from localcluster.build.pack import Image, Layer, Link, write_archive
 from localcluster.progress import Progress
 
 ROOT = Path(__file__).parents[3]
@@ -33,8 +33,12 @@ INPUTS = ("Containerfile", ".containerignore", "pyproject.toml", "LICENSE", "ope
 BASE_PACKAGES = ("base-files", "libc6", "python3", "libstdc++6", "zlib1g", "tzdata", "netbase")
 #: Packages of the build image, which also runs pip.
 BUILD_PACKAGES = (*BASE_PACKAGES, "python3-pip", "dash", "coreutils", "findutils")
-#: Paths excluded from the image because the operator never opens them.
+#: Paths excluded from the image because the official one lacks them, or because the operator never opens them.
 BASE_EXCLUDED_PATHS = (
+    "/etc/mime.types",
+    "/usr/bin/python3",
+    "/usr/lib/python3/dist-packages/packaging*",
+    "/usr/lib/python3/dist-packages/wheel*",
     "/usr/lib/*/gconv/*",
     "/usr/lib/python3*/test/*",
     "/usr/lib/python3*/idlelib/*",
@@ -107,9 +111,11 @@ def _write_base(folder: Path, name: str, packages: Sequence[str]) -> Path:
     # Build the CA bundle here, because the package's install script needs openssl and perl.
     debian.unpack("ca-certificates", work / "ca-certificates")
     files = sorted((work / "ca-certificates/usr/share/ca-certificates/mozilla").glob("*.crt"))
-    certificates: Layer = {"/etc/ssl/certs/ca-certificates.crt": b"".join(path.read_bytes() for path in files)}
+    bundle = "/etc/ssl/certs/ca-certificates.crt"
+    certificates: Layer = {bundle: b"".join(path.read_bytes() for path in files), "/usr/lib/ssl/cert.pem": Link(bundle)}
+    python: Layer = {"/usr/local/bin/python3": Link(f"/usr/bin/python{versions.OPERATOR_PYTHON}")}
     archive = folder / "base.tar"
-    write_archive(archive, [Image(names=(name,), layers=(root, DISTROLESS, certificates))])
+    write_archive(archive, [Image(names=(name,), layers=(root, BASE_FILES, certificates, python))])
     shutil.rmtree(work)
     return archive
 

@@ -11,11 +11,14 @@ import io
 import json
 import os
 import platform
+import struct
 import tarfile
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from localcluster.host.shell import run
 
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -37,8 +40,17 @@ class Folder:
     mode: int = 0o755
 
 
+@dataclass(frozen=True, slots=True)
+class ProgramWithCapability:
+    """A program after `setcap CAPABILITY=+ep`. Linux does not run it in a container that lacks the capability."""
+
+    path: Path
+    #: The number in linux/capability.h.
+    capability: int
+
+
 #: An entry of a layer: a host file, literal content, a link or a directory.
-Content = Path | bytes | Link | Folder
+Content = Path | ProgramWithCapability | bytes | Link | Folder
 #: A mapping from absolute image paths to their content, or the path of a prebuilt layer tar.
 Layer = Mapping[str, Content] | Path
 
@@ -92,6 +104,17 @@ def write_archive(archive: Path, images: Sequence[Image]) -> None:
         temporary.rename(archive)
 
 
+def unpack_image(archive: Path, name: str, folder: Path) -> None:
+    """Unpack the layers of the image `name` into `folder`, without devices. Files that a layer deletes remain."""
+    with tempfile.TemporaryDirectory(dir=folder.parent, prefix=".layers-") as layers:
+        run(["tar", "-x", "-f", archive, "-C", layers])
+        manifest = json.loads(Path(layers, "manifest.json").read_text())
+        (image,) = (image for image in manifest if name in image["RepoTags"])
+        options = ["--exclude=./dev/*", "--xattrs", "--xattrs-include=security.capability"]
+        for layer in image["Layers"]:
+            run(["tar", "-x", "-f", Path(layers, layer), "-C", folder, *options])
+
+
 def _blob(layer: Layer, folder: Path, blobs: dict[int, _Blob]) -> _Blob:
     if id(layer) not in blobs:
         path = layer if isinstance(layer, Path) else _write_layer(layer, folder / f"layer-{len(blobs)}.tar")
@@ -103,7 +126,7 @@ def _blob(layer: Layer, folder: Path, blobs: dict[int, _Blob]) -> _Blob:
 def _write_layer(layer: Mapping[str, Content], path: Path) -> Path:
     with tarfile.open(path, "w") as tar:
         for name, content in sorted(_with_parents(layer).items()):
-            _add(tar, name.lstrip("/"), content)
+            _add(tar, tarfile.TarInfo(name.lstrip("/")), content)
     return path
 
 
@@ -116,9 +139,13 @@ def _with_parents(layer: Mapping[str, Content]) -> dict[str, Content]:
     return {**parents, **layer}
 
 
-def _add(tar: tarfile.TarFile, name: str, content: Content) -> None:
-    entry = tarfile.TarInfo(name)
+def _add(tar: tarfile.TarFile, entry: tarfile.TarInfo, content: Content) -> None:
     match content:
+        case ProgramWithCapability():
+            # struct vfs_cap_data: revision 2 with the effective flag, then the permitted set. The other sets are empty.
+            attribute = struct.pack("<II12x", 0x02000001, 1 << content.capability)
+            entry.pax_headers = {"SCHILY.xattr.security.capability": attribute.decode(errors="surrogateescape")}
+            _add(tar, entry, content.path)
         case bytes():
             entry.size, entry.mode = len(content), 0o644
             tar.addfile(entry, io.BytesIO(content))

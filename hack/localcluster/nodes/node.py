@@ -35,8 +35,6 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.internal.v1.opt"]
   address = "/run/containerd/containerd.sock"
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "@PAUSE@"
-  enable_unprivileged_ports = true
-  enable_unprivileged_icmp = true
   disable_apparmor = true
   # Without CAP_SYS_RESOURCE runc cannot lower an OOM score and would fail.
   restrict_oom_score_adj = true

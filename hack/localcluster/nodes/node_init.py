@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import json
 import os
+import resource
 import selectors
 import shlex
 import signal
@@ -28,6 +29,8 @@ from typing import Any
 
 NODE = Path("/run/node")
 RESTART_DELAY_SECONDS = 1.0
+#: systemd's default soft limit, which containers inherit since containerd 2.0. Go programs raise only their own limit.
+SOFT_OPEN_FILE_LIMIT = 1024
 #: Host-wide sysctls that the kubelet overwrites unless it reads these values.
 KUBELET_TUNABLES = {
     "vm/overcommit_memory": 1,
@@ -64,6 +67,8 @@ def run_init(spec_path: str, report: int) -> None:
     mount_all(spec)
     write_identity(spec)
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (SOFT_OPEN_FILE_LIMIT, hard_limit))
     Supervisor(report).run()
 
 

@@ -222,3 +222,8 @@ def test_image_inputs_include_all_copied_files() -> None:
     copied = {word for line in re.findall(r"^COPY (?!--from)(.*)$", text, re.MULTILINE) for word in line.split()[:-1]}
     assert copied
     assert {path.split("/")[0] for path in copied} <= set(operatorimage.INPUTS)
+
+
+def test_stand_in_has_the_python_and_debian_release_of_the_default_base() -> None:
+    base = f"docker.io/library/python:{versions.OPERATOR_PYTHON}-slim-{versions.OPERATOR_BASE_SUITE}"
+    assert f"ARG BASE={base}" in (operatorimage.ROOT / "Containerfile").read_text().splitlines()
