@@ -661,7 +661,7 @@ def export(
     endpoint: Annotated[
         list[str] | None, Option(metavar="URL", help="Client URL. Can be repeated. Default: the external addresses.")
     ] = None,
-    cluster_name: Annotated[str | None, Option(help="Name of the Cluster API Cluster. Default: NAME.")] = None,
+    cluster_name: Annotated[str | None, Option(help="Name of the kind or Cluster API cluster. Default: NAME.")] = None,
     force: Force = False,
 ) -> None:
     """Write certificates and configuration for a client.

@@ -63,7 +63,7 @@ def build_export(
         case "kubeadm":
             return _for_kubeadm(endpoints, identity)
         case "kind":
-            return _for_kind(endpoints, identity, directory)
+            return _for_kind(endpoints, identity, directory, cluster_name)
         case "cluster-api":
             return _for_cluster_api(endpoints, identity, cluster_name)
         case "env":
@@ -79,9 +79,9 @@ def _for_kubeadm(endpoints: Sequence[str], identity: TLSIdentity | None) -> Expo
     return Export(files, f"{copy}On the node, run: {command}")
 
 
-def _for_kind(endpoints: Sequence[str], identity: TLSIdentity | None, directory: PurePath) -> Export:
-    # kubeadm writes other files to its own directory, so the read-only mount is a subdirectory.
-    mount = f"{_KUBEADM_PKI}/external-etcd"
+def _for_kind(endpoints: Sequence[str], identity: TLSIdentity | None, directory: PurePath, cluster: str) -> Export:
+    # The mount is read-only, so it must not cover a directory in which kubeadm or an ApiServerBinding writes.
+    mount = f"{_KUBEADM_PKI}/etcd-export"
     node: Manifest = {"role": "control-plane"}
     if identity:
         node["extraMounts"] = [{"hostPath": str(directory / "pki"), "containerPath": mount, "readOnly": True}]
@@ -89,11 +89,14 @@ def _for_kind(endpoints: Sequence[str], identity: TLSIdentity | None, directory:
     config = {
         "apiVersion": "kind.x-k8s.io/v1alpha4",
         "kind": "Cluster",
+        "name": cluster,
         "nodes": [node],
         "kubeadmConfigPatches": [json.dumps(patch)],
     }
     files = {**_pki_files(identity), "kind.yaml": _yaml(config)}
-    return Export(files, f"Run: kind create cluster --config {shlex.quote(str(directory / 'kind.yaml'))}")
+    # Without --kubeconfig, kind would switch kubectl to the new cluster, which has no operator.
+    options = ["--config", str(directory / "kind.yaml"), "--kubeconfig", str(directory / "kubeconfig")]
+    return Export(files, f"Run: kind create cluster {shlex.join(options)}")
 
 
 def _for_cluster_api(endpoints: Sequence[str], identity: TLSIdentity | None, cluster: str) -> Export:

@@ -1,5 +1,6 @@
 """A fake control-plane node with /etc/kubernetes, /proc, and a clock that advances on sleep."""
 
+import errno
 import functools
 import re
 import signal
@@ -102,6 +103,22 @@ read_manifest = functools.cache(static_pod.read)
 
 class Killed(BaseException):
     """Simulates SIGKILL. The agent's exception handlers must not catch it."""
+
+
+class ReadOnlyMount(Disk):
+    """A disk on which `folder` is mounted read-only."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self.folder = folder
+
+    def is_writable(self, folder: Path) -> bool:
+        return not folder.is_relative_to(self.folder)
+
+    def write(self, path: Path, data: bytes, mode: int, owner: tuple[int, int] | None) -> None:
+        if not self.is_writable(path.parent):
+            raise OSError(errno.EROFS, "Read-only file system")
+        super().write(path, data, mode, owner)
 
 
 class CrashingDisk(Disk):

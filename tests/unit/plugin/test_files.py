@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from etcd_operator.clients.etcd.snapshot import Block
+from etcd_operator.core.apiserver.task import PKI_FOLDER
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import CLUSTER_RECORD
 from kubectl_etcd.commands.snapshot import download
@@ -82,6 +83,14 @@ def test_kind_mounts_the_files_that_its_patch_names() -> None:
     for name in ("ca", "cert", "key"):
         on_host = external[f"{name}File"].replace(mount["containerPath"], mount["hostPath"])
         assert export.files[on_host.removeprefix("/out/")] == name.encode()
+
+
+def test_kind_cluster_has_its_own_name_and_leaves_the_directory_of_a_binding_writable() -> None:
+    export = build_export("kind", ["https://e:1"], IDENTITY, directory=PurePath("/out"), cluster_name="a")
+    config = yaml.safe_load(export.files["kind.yaml"])
+    (mount,) = config["nodes"][0]["extraMounts"]
+    assert not PurePath(PKI_FOLDER).is_relative_to(mount["containerPath"])
+    assert config["name"] == "a"
 
 
 def test_control_planes_do_not_get_an_internal_address() -> None:

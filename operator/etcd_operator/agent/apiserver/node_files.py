@@ -28,6 +28,10 @@ class Disk:
             file.flush()
             os.fsync(descriptor)
 
+    def is_writable(self, folder: Path) -> bool:
+        """Return whether files can be created in a directory. Not even root can do that in a read-only mount."""
+        return os.access(folder, os.W_OK)
+
     def rename(self, old: Path, new: Path) -> None:
         """Rename a file, overwriting the target."""
         old.rename(new)
@@ -85,6 +89,11 @@ class NodeFiles:
             self.disk.write(temp_path, data, mode, owner)
             self.disk.rename(temp_path, path)
         self.disk.sync(path.parent)
+
+    def find_read_only_folder(self, name: str) -> str | None:
+        """Return the directory that prevents writing a file, or None if the file can be written."""
+        folder = next(str(parent) for parent in PurePosixPath(name).parents if self.path(str(parent)).is_dir())
+        return None if self.disk.is_writable(self.path(folder)) else folder
 
     def remove(self, name: str) -> None:
         """Remove a file if it exists."""

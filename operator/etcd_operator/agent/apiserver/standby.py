@@ -89,6 +89,7 @@ class StandbySwitch(Switch):
     def _check_and_record(self, node: NodeState) -> MigrationRecord:
         """Make sure that nothing will prevent the switch, and record that. Raises `RefusedError`."""
         self._check_no_drift(node)
+        self._check_writable()
         static_pod.write(node.applied)
         source = storage_config_with_tls(self.task, node.pod, self.files)
         deadline = self.watch.now() + CHECK_RETRY_SECONDS

@@ -98,6 +98,7 @@ class Switch:
         if node.applied == node.pod:
             return self._resume(node, paths)
         self._check_no_drift(node)
+        self._check_writable()
         if self.task.verify_target:
             identity = tls_identity(self.certificate)
             check_switch(self.task, node.pod, node.applied, identity=identity, files=self.files, prober=self.prober)
@@ -168,6 +169,14 @@ class Switch:
                     Reason.FILES_UNREADABLE,
                     f"Container {self.task.container} cannot access {path} on the node. Mount {PKI_FOLDER} or a parent"
                     " directory at the same path.",
+                )
+
+    def _check_writable(self) -> None:
+        for path in (STATIC_POD_PATH, *self._certificate_files()):
+            if folder := self.files.find_read_only_folder(path):
+                raise RefusedError(
+                    Reason.FILES_UNREADABLE,
+                    f"Cannot write {path}, because {folder} is read-only on the node. Make that directory writable.",
                 )
 
     def _check_no_drift(self, node: NodeState) -> None:

@@ -10,9 +10,9 @@ import pytest
 
 from etcd_operator.agent.__main__ import main
 from etcd_operator.agent.apiserver.node_files import Disk
-from etcd_operator.core.apiserver.task import SAVED_FOLDER, STATIC_POD_PATH, TASK_FILE, Result, Task
+from etcd_operator.core.apiserver.task import PKI_FOLDER, SAVED_FOLDER, STATIC_POD_PATH, TASK_FILE, Result, Task
 from etcd_operator.core.helper.protocol import Failed, parse_result
-from support.fakes.node import CERTIFICATE, NEW_FLAGS, OLD_FLAGS, Node, plan, pod
+from support.fakes.node import CERTIFICATE, NEW_FLAGS, OLD_FLAGS, Node, ReadOnlyMount, plan, pod
 
 
 @pytest.fixture
@@ -81,6 +81,16 @@ def test_filesystem_error_is_reported(node: Node) -> None:
     code, result = run(node, plan(verify_target=False), CERTIFICATE)
     assert (code, result.reason) == (0, "AgentFailed")
     assert "Is a directory" in result.message
+
+
+@pytest.mark.parametrize("folder", [PKI_FOLDER, "/etc/kubernetes/pki", "/etc/kubernetes/manifests"])
+def test_read_only_directory_is_refused_before_any_change(node: Node, folder: str) -> None:
+    node.disk = ReadOnlyMount(node.files.path(folder))
+    before = node.file_contents()
+    code, result = run(node, plan(verify_target=False), CERTIFICATE)
+    assert (code, result.reason) == (0, "FilesUnreadable")
+    assert f"{folder} is read-only" in result.message
+    assert node.file_contents() == before
 
 
 class FullDisk(Disk):

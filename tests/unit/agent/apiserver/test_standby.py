@@ -19,7 +19,17 @@ from etcd_operator.core.apiserver.task import PKI_FOLDER, Cutover, Heartbeat, Re
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import Alarm, Endpoint, hex_id
-from support.fakes.node import CERTIFICATE, NEW_FLAGS, OLD_FLAGS, CrashingDisk, Killed, Node, plan, short_pod
+from support.fakes.node import (
+    CERTIFICATE,
+    NEW_FLAGS,
+    OLD_FLAGS,
+    CrashingDisk,
+    Killed,
+    Node,
+    ReadOnlyMount,
+    plan,
+    short_pod,
+)
 from unit.agent.apiserver.test_main import run as run_program
 from unit.agent.apiserver.test_switch import only_old, switch
 
@@ -340,3 +350,12 @@ def test_stacked_etcd_stays_if_the_api_server_is_rolled_back(node: Node) -> None
     node.accepts = only_old
     assert switch(node, plan(retire_stacked_etcd=True)).result == "RolledBack"
     assert node.files.read(STACKED_ETCD_PATH) == ETCD_MANIFEST
+
+
+@pytest.mark.parametrize("folder", [PKI_FOLDER, "/etc/kubernetes/pki", "/etc/kubernetes/manifests"])
+def test_read_only_directory_is_refused_before_the_source_is_fenced(node: Node, folder: str) -> None:
+    node.disk = ReadOnlyMount(node.files.path(folder))
+    clusters = Clusters()
+    clusters.events = [clusters.fence, clusters.open]
+    assert f"{folder} is read-only" in run(node, clusters).message
+    assert not clusters.heartbeats

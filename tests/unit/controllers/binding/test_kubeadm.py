@@ -25,7 +25,7 @@ from etcd_operator.controllers.binding.state.observation import (
 from etcd_operator.controllers.binding.status import build_status
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, PKI_FOLDER, Result
-from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
@@ -315,6 +315,17 @@ def test_pending_agent_is_reported_and_replaced_on_plan_change() -> None:
         ),
         BindingPlan,
     )
+
+
+@pytest.mark.parametrize("state", [{"waiting": {"reason": "CrashLoopBackOff"}}, {"running": {}}])
+def test_error_of_a_restarting_agent_is_reported(state: dict[str, object]) -> None:
+    observed = observe_nodes(node("n1"))
+    pod = agent(expect_start_agent(observed), observed)
+    error = {"exitCode": 1, "message": Failed(ErrorCode.INTERRUPTED, "No space left on device.").to_json()}
+    pod.raw["status"]["containerStatuses"] = [{"name": "agent", "state": state, "lastState": {"terminated": error}}]
+    step = next_step(observe_nodes(node("n1", agent=pod)))
+    assert isinstance(step, BindingPlan)
+    assert "No space left on device" in step.waiting
 
 
 def test_pending_agent_is_deleted_if_another_api_server_is_unhealthy() -> None:

@@ -56,6 +56,7 @@ _RETRY_DELAYS: dict[str, timedelta] = {
     **dict.fromkeys(_DATA_REASONS, timedelta(minutes=1)),
     Reason.ENDPOINT_UNREACHABLE: timedelta(seconds=30),
     Reason.CLUSTER_ID_MISMATCH: timedelta(minutes=1),
+    Reason.FILES_UNREADABLE: timedelta(minutes=1),
     Reason.MANIFEST_CHANGED: timedelta(minutes=1),  # The kubelet has updated the mirror pod by then.
 }
 _DEFAULT_RETRY_DELAY = timedelta(minutes=10)

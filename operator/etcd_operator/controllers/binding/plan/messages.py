@@ -3,6 +3,7 @@
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.core.helper.protocol import Failed, parse_result
 from etcd_operator.core.kube.views import Pod
 
 MIGRATION_HINT = (
@@ -35,8 +36,11 @@ def cluster_status_hint(observed: Observation) -> str:
 
 
 def waiting_reason(pod: Pod) -> str:
-    """Return why a pod cannot start, as a message suffix in parentheses. A normal startup gives ""."""
+    """Return why a pod cannot start or an agent restarts, as a message suffix in parentheses. Otherwise return ""."""
     for container in pod.containers:
+        report = parse_result(container.last_exit.message) if container.last_exit else None
+        if isinstance(report, Failed):
+            return f" (last attempt: {report.message.removesuffix('.')})"
         waiting = container.waiting
         if waiting and container.is_stuck:
             return f" ({waiting.reason}: {waiting.message})" if waiting.message else f" ({waiting.reason})"
