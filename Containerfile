@@ -1,4 +1,5 @@
-# Build with: docker build -f Containerfile -t external-etcd-operator .
+# Build with: make docker-build
+# Docker without buildx must be able to build this file, so it uses no BuildKit syntax such as RUN --mount.
 # BASE is the runtime image. BUILD_BASE must have pip, and the same Python version at the same path.
 ARG BASE=docker.io/library/python:3.13-slim-trixie
 ARG BUILD_BASE=${BASE}
@@ -6,12 +7,13 @@ ARG BUILD_BASE=${BASE}
 # Install the dependencies in a separate layer, so that code changes do not rebuild it.
 # The operator uses only kubernetes.aio, and few of its generated models. To reduce the image size, the synchronous
 # models are removed (60 MB) and the asynchronous ones are not compiled (30 MB).
-# To use a package mirror, pass --secret id=pip.conf,src=... and, for its CA, --secret id=ca.crt,src=...
+# The PIP_ arguments select a package mirror. pip checks the hash of every file that it gets from there.
 FROM ${BUILD_BASE} AS dependencies
+ARG PIP_INDEX_URL
+ARG PIP_TRUSTED_HOST
 WORKDIR /src
 COPY operator/requirements.txt operator/requirements-build.txt ./
-RUN --mount=type=secret,id=pip.conf,target=/etc/pip.conf --mount=type=secret,id=ca.crt,target=/run/secrets/ca.crt \
-    python3 -m pip install --disable-pip-version-check --no-cache-dir --no-compile --only-binary=:all: \
+RUN python3 -m pip install --disable-pip-version-check --no-cache-dir --no-compile --only-binary=:all: \
       --target /opt/build --require-hashes -r requirements-build.txt \
  && python3 -m pip install --disable-pip-version-check --no-cache-dir --no-compile --only-binary=:all: \
       --target /opt/dependencies --require-hashes -r requirements.txt \

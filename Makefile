@@ -1,6 +1,8 @@
 # Thin wrappers around the scripts in hack/.
 
 IMG ?= external-etcd-operator:0.1.0
+# An image for a registry must suit the cluster's nodes, and most are x86-64. A local image, as for kind, suits this host.
+PLATFORM ?= $(if $(findstring /,$(filter-out localhost%,$(IMG))),linux/amd64)
 CONTAINER_TOOL ?= docker
 KUBECTL ?= kubectl
 
@@ -9,7 +11,7 @@ KUBECTL ?= kubectl
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: ## Run the demo on a local cluster (requires root).
+demo: ## Run the demo on a local cluster or on kind.
 	hack/demo
 
 test: ## Run the default test tier. ARGS selects layers or areas, for example ARGS=unit.
@@ -30,8 +32,8 @@ docs: ## Serve the documentation at http://127.0.0.1:8000.
 manifests: ## Regenerate the CRDs and the install manifests.
 	hack/generate
 
-docker-build: ## Build the operator image IMG.
-	$(CONTAINER_TOOL) build -f Containerfile -t $(IMG) .
+docker-build: ## Build the operator image IMG. Accepts PLATFORM, and further options in BUILD_ARGS.
+	$(CONTAINER_TOOL) build $(if $(PLATFORM),--platform $(PLATFORM)) $(BUILD_ARGS) -f Containerfile -t $(IMG) .
 
 docker-push: ## Push the operator image IMG.
 	$(CONTAINER_TOOL) push $(IMG)

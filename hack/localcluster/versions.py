@@ -26,6 +26,12 @@ HELM: Final = "4.2.0"
 #: The oldest Helm that the chart is tested with.
 OLDEST_HELM: Final = "3.14.4"
 
+#: The Containerfile's default base.
+PYTHON_IMAGE: Final = f"docker.io/library/python:{OPERATOR_PYTHON}-slim-{OPERATOR_BASE_SUITE}"
+#: kind, and a node image that was published for that release.
+KIND: Final = "0.31.0"
+KIND_NODE_IMAGE: Final = f"docker.io/kindest/node:v{KUBERNETES}"
+
 RUNC: Final = "1.4.1"
 #: The Go module of Prometheus 3.16.0.
 PROMETHEUS_MODULE: Final = "0.316.0"

@@ -26,8 +26,8 @@ from localcluster.progress import Progress
 ROOT = Path(__file__).parents[3]
 NAME = "docker.io/library/external-etcd-operator"
 
-#: The build context. `.containerignore` excludes everything else.
-INPUTS = ("Containerfile", ".containerignore", "pyproject.toml", "LICENSE", "operator")
+#: The build context. `.dockerignore` excludes everything else.
+INPUTS = ("Containerfile", ".dockerignore", "pyproject.toml", "LICENSE", "operator")
 
 #: Packages of the runtime image. Binary wheels link against libstdc++ and zlib.
 BASE_PACKAGES = ("base-files", "libc6", "python3", "libstdc++6", "zlib1g", "tzdata", "netbase")
@@ -64,7 +64,7 @@ def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
 
     Raises BuildError with the log's last lines.
     """
-    base = digest(Path(__file__), Path(pack.__file__), versions.OPERATOR_BASE_SUITE, *BASE_PACKAGES, *BUILD_PACKAGES)
+    base = _base_digest()
     key = digest(base, *(part for name in INPUTS for part in (name, ROOT / name)))
     image = f"{NAME}:{tag or f'dev-{key}'}"
 
@@ -86,6 +86,21 @@ def ensure(progress: Progress, *, tag: str | None = None) -> tuple[str, Path]:
 
     name = key if tag is None else f"{key}-{tag}"
     return image, entry("operator-image", name, build, keep=MAX_CACHED_ARCHIVES) / "image.tar"
+
+
+def base_image(progress: Progress) -> Path:
+    """Return a docker-archive of a stand-in for the Containerfile's default base, under the name of that image."""
+
+    def build(folder: Path) -> None:
+        debian.ensure_packages(debian.IMAGE_PACKAGES, progress)
+        with progress.step("Building the Python image from Debian packages", estimate=12):
+            _write_base(folder, versions.PYTHON_IMAGE, BUILD_PACKAGES)
+
+    return entry("python-image", _base_digest(), build, keep=1) / "base.tar"
+
+
+def _base_digest() -> str:
+    return digest(Path(__file__), Path(pack.__file__), versions.PYTHON_IMAGE, repr(BASE_FILES))
 
 
 def _copy_context(folder: Path) -> Path:
@@ -190,7 +205,7 @@ def pip_mount_options(folder: Path) -> list[str]:
     """Return buildah options that give pip in the build the same index access as pip on the host.
 
     The host's settings from all files and the environment are merged into one pip.conf in `folder`.
-    The file is mounted as a build secret, so no layer contains it.
+    The file is only mounted, so no layer contains it.
     """
     output = subprocess.run(
         [sys.executable, "-m", "pip", "config", "list"], capture_output=True, text=True, check=True
@@ -201,8 +216,8 @@ def pip_mount_options(folder: Path) -> list[str]:
         settings.pop("cert", None) or os.environ.get("SSL_CERT_FILE") or ssl.get_default_verify_paths().cafile
     )
     if certificates and Path(certificates).is_file():
-        settings["cert"] = "/run/secrets/ca.crt"
-        options.append(f"--secret=id=ca.crt,src={certificates}")
+        settings["cert"] = "/run/pip-ca.crt"
+        options.append(f"--volume={certificates}:/run/pip-ca.crt:ro")
     wheels = [
         path for path in settings.get("find-links", "").split() if Path(path).is_dir() and any(Path(path).iterdir())
     ]
@@ -210,7 +225,7 @@ def pip_mount_options(folder: Path) -> list[str]:
     file = folder / "pip.conf"
     lines = [f"{name} = {value}".replace("\n", "\n  ") for name, value in settings.items()]
     file.write_text("\n".join(["[global]", *lines, ""]))
-    return [f"--secret=id=pip.conf,src={file}", *options]
+    return [f"--volume={file}:/etc/pip.conf:ro", *options]
 
 
 def merged_pip_settings(output: str) -> dict[str, str]:
