@@ -24,6 +24,11 @@ def helm(progress: Progress, version: str = versions.HELM) -> Path:
     return conda.ensure_prefix({"kubernetes-helm": version}, progress) / "bin" / "helm"
 
 
+def kind(progress: Progress) -> Path:
+    """Return the kind binary."""
+    return conda.ensure_prefix({"kubernetes-kind": versions.KIND}, progress) / "bin" / "kind"
+
+
 def kubernetes(version: str, progress: Progress) -> Path:
     """Return a directory with kubeadm, kubelet, kube-proxy and the control plane of a packaged version."""
     return conda.ensure_prefix({"kubernetes-server": version, "kubernetes-node": version}, progress) / "bin"

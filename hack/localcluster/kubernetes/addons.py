@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -23,18 +23,27 @@ def addons(cluster: ClusterState) -> str:
     """Return the add-on manifests as YAML."""
     values = {
         "@API_ADDRESS@": api_address(cluster),
+        "@API_PORT@": "6443",
         "@DNS_SERVICE@": cluster.ip_family.primary(DNS_SERVICE),
         "@SERVICES@": SERVICES,
+    }
+    files = ["coredns.yaml", "local-path.yaml", *(["kube-router.yaml"] if cluster.network_policies else [])]
+    text = render(files, values)
+    return text if cluster.control_planes == 1 else yaml.safe_dump_all(_make_highly_available(text))
+
+
+def render(files: Sequence[str], values: Mapping[str, str]) -> str:
+    """Join files of `MANIFESTS`, and replace their placeholders with the image names and with `values`."""
+    images = {
         "@KUBE_ROUTER@": versions.KUBE_ROUTER_IMAGE,
         "@COREDNS@": versions.COREDNS_IMAGE,
         "@PROVISIONER@": versions.LOCAL_PATH_IMAGE,
         "@HELPER@": versions.BUSYBOX_IMAGE,
     }
-    files = ["coredns.yaml", "local-path.yaml", *(["kube-router.yaml"] if cluster.network_policies else [])]
     text = "\n---\n".join((MANIFESTS / name).read_text() for name in files)
-    for placeholder, value in values.items():
+    for placeholder, value in {**images, **values}.items():
         text = text.replace(placeholder, value)
-    return text if cluster.control_planes == 1 else yaml.safe_dump_all(_make_highly_available(text))
+    return text
 
 
 def _make_highly_available(text: str) -> Iterator[dict[str, Any]]:

@@ -81,7 +81,7 @@ spec:
           args: [-conf, /etc/coredns/Corefile]
           env:
             - {name: KUBERNETES_SERVICE_HOST, value: "@API_ADDRESS@"}  # does not have to wait for kube-proxy
-            - {name: KUBERNETES_SERVICE_PORT, value: "6443"}
+            - {name: KUBERNETES_SERVICE_PORT, value: "@API_PORT@"}
           resources: {requests: {cpu: 50m, memory: 40Mi}, limits: {memory: 170Mi}}
           ports:
             - {name: dns, containerPort: 53, protocol: UDP}

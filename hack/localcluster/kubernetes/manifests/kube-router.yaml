@@ -44,7 +44,7 @@ spec:
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: KUBERNETES_SERVICE_HOST, value: "@API_ADDRESS@"}  # does not have to wait for kube-proxy
-            - {name: KUBERNETES_SERVICE_PORT, value: "6443"}
+            - {name: KUBERNETES_SERVICE_PORT, value: "@API_PORT@"}
           resources: {requests: {cpu: 100m, memory: 40Mi}}
           readinessProbe: {httpGet: {path: /healthz, port: 20244}, periodSeconds: 2}
           securityContext: {privileged: true}

@@ -93,6 +93,6 @@ spec:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: CONFIG_MOUNT_PATH, value: /etc/config/}
             - {name: KUBERNETES_SERVICE_HOST, value: "@API_ADDRESS@"}  # does not have to wait for kube-proxy
-            - {name: KUBERNETES_SERVICE_PORT, value: "6443"}
+            - {name: KUBERNETES_SERVICE_PORT, value: "@API_PORT@"}
           volumeMounts: [{name: config, mountPath: /etc/config/}]
       volumes: [{name: config, configMap: {name: local-path-config}}]
