@@ -5,6 +5,7 @@ The operator is installed from the manifests in deploy/. Only the image name is 
 
 import contextlib
 import os
+import shutil
 import threading
 import time
 from pathlib import Path
@@ -36,14 +37,19 @@ def local_cluster(name: str, nodes: int | None, progress: Progress, **options: A
     If `nodes` is None, an existing cluster keeps its size and a new one has three nodes. `options` are passed to
     `LocalCluster.up`. Raises `SETUP_ERRORS`.
     """
-    folder = artifacts.ensure_kubectl(progress).parent
-    if str(folder) not in os.environ["PATH"].split(os.pathsep):
-        os.environ["PATH"] = f"{folder}{os.pathsep}{os.environ['PATH']}"
+    add_kubectl_to_path(progress)
     for variable in ("NO_PROXY", "no_proxy"):
         os.environ[variable] = ",".join(filter(None, (os.environ.get(variable), LOCAL_ADDRESSES)))
     if nodes is None and not exists(name):
         nodes = NODES
     return LocalCluster.up(name, nodes, progress, **options)
+
+
+def add_kubectl_to_path(progress: Progress) -> None:
+    """Install kubectl into the cache if PATH has no suitable one, and add it to this process's PATH."""
+    kubectl = artifacts.ensure_kubectl(progress)
+    if shutil.which("kubectl") != str(kubectl):
+        os.environ["PATH"] = f"{kubectl.parent}{os.pathsep}{os.environ['PATH']}"
 
 
 def exists(name: str) -> bool:
@@ -78,11 +84,16 @@ def install(
     cluster: kube.Cluster, image: str, *, manifest_name: str = "install.yaml", namespace: str = OPERATOR
 ) -> None:
     """Apply an install manifest with the given image and namespace, and wait until every replica is ready."""
-    documents = list(manifests.documents((DEPLOY / manifest_name).read_text()))
-    text = yaml.safe_dump_all(manifests.with_operator_image(documents, image))
+    text = install_manifest(image, manifest_name)
     cluster.apply(text.replace(f"namespace: {OPERATOR}\n", f"namespace: {namespace}\n"))
     wait_for_operator(cluster, namespace=namespace)
     wait_for_discovery(cluster)
+
+
+def install_manifest(image: str, name: str = "install.yaml") -> str:
+    """Return a manifest of deploy/ with the given operator image."""
+    documents = list(manifests.documents((DEPLOY / name).read_text()))
+    return yaml.safe_dump_all(manifests.with_operator_image(documents, image))
 
 
 def wait_for_discovery(cluster: kube.Cluster) -> None:
@@ -124,8 +135,13 @@ def make_namespace(cluster: kube.Cluster, name: str, *, timeout: float = 120.0) 
     existing = cluster.get("namespaces", None, name)
     if existing and "deletionTimestamp" in existing["metadata"]:
         cluster.wait_until_gone("namespaces", None, name=name, timeout=timeout)
+    cluster.apply(restricted_namespace(name))
+
+
+def restricted_namespace(name: str) -> kube.Manifest:
+    """Build a namespace that enforces restricted Pod Security."""
     labels = {"pod-security.kubernetes.io/enforce": "restricted"}
-    cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}
 
 
 def leader_pod(cluster: kube.Cluster, *, namespace: str = OPERATOR) -> str:

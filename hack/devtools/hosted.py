@@ -84,7 +84,7 @@ class HostedApiServer:
 
     def _image(self, program: str) -> str:
         """Return the image that the nodes already have: the one of the cluster's own version."""
-        version = self.cluster.request("GET", "/version").json()["gitVersion"]
+        version = json.loads(self.cluster.kubectl("version", "--output=json"))["serverVersion"]["gitVersion"]
         return kubernetes_image(program, re.split("[-+]", version.removeprefix("v"))[0])  # Providers add a suffix.
 
     def kubeconfig(self, url: str) -> str:

@@ -4,6 +4,7 @@ Reads, watches and waits use pykube, because they are timed. Commands that a use
 which verifies that they work.
 """
 
+import functools
 import json
 import subprocess
 import time
@@ -72,9 +73,13 @@ class Cluster:
     """
 
     def __init__(self, kubeconfig: Path, *, timeout_factor: Callable[[], float] = lambda: 1.0) -> None:
-        self.kubeconfig = kubeconfig.resolve()
+        self.kubeconfig = kubeconfig.absolute()
         self.timeout_factor = timeout_factor
-        self.http = pykube.HTTPClient(pykube.KubeConfig.from_file(str(kubeconfig)), timeout=REQUEST_TIMEOUT_SECONDS)
+
+    @functools.cached_property
+    def http(self) -> pykube.HTTPClient:
+        """The client for direct requests. It is created on first use, because pykube cannot read every kubeconfig."""
+        return pykube.HTTPClient(pykube.KubeConfig.from_file(str(self.kubeconfig)), timeout=REQUEST_TIMEOUT_SECONDS)
 
     def clone(self) -> "Cluster":
         """Return a client with its own connections, for use in another thread."""

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from devtools import environment, hosted, kube
-from devtools.demo.context import NAMESPACE, READY_TIMEOUT_SECONDS, DemoContext
+from devtools.demo.context import NAMESPACE, READY_TIMEOUT_SECONDS, DemoContext, DemoError
 from devtools.hosted import HostedApiServer
 from devtools.project import SAMPLES
 
@@ -29,16 +29,29 @@ def bind_api_server(demo: DemoContext) -> HostedApiServer:
     demo.screen.heading("6. Bind a kube-apiserver that has no etcd flags")
     server = HostedApiServer(cluster=demo.cluster, namespace=NAMESPACE)
     keys, deployment = server.manifests(replicas=1)
-    if existing := demo.cluster.get("secrets", NAMESPACE, keys["metadata"]["name"]):
+    if existing := demo.get("secret", keys["metadata"]["name"]):
         server.token = base64.b64decode(existing["data"]["tokens.csv"]).decode().partition(",")[0]
     else:
         demo.screen.output(demo.cluster.apply(deployment, keys))
     demo.screen.output(BINDING.read_text())
     demo.kubectl("apply", "-f", environment.relative_path(BINDING))
-    demo.kubectl("wait", "apiserverbinding/hosted", "--for=condition=Ready", f"--timeout={READY_TIMEOUT_SECONDS:g}s")
+    _wait_until_bound(demo)
     demo.kubectl("get", "apiserverbinding", "hosted")
     demo.cluster.apply(*server.controllers(("kube-controller-manager",)))  # It deletes the contents of a namespace.
     return server
+
+
+def _wait_until_bound(demo: DemoContext) -> None:
+    """Print each new message of the binding until it is ready."""
+    printed = ""
+    for _ in demo.poll("the API server", hint=f"Run `kubectl logs -n {NAMESPACE} deployment/{hosted.NAME}`."):
+        binding = demo.get("apiserverbinding", "hosted")
+        if binding and kube.is_true(binding, "Ready"):
+            return
+        message = kube.condition_of(binding, "Ready").get("message", "")
+        if message != printed:
+            demo.screen.output(f"  {message}")
+            printed = message
 
 
 def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
@@ -51,7 +64,7 @@ def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
             result = guest.try_kubectl("--context=hosted", *arguments, timeout=READY_TIMEOUT_SECONDS)
             demo.screen.output(result.stdout + result.stderr)
             if bool(result.returncode) != must_fail:
-                raise AssertionError(f"kubectl {arguments[0]} ended with the exit code {result.returncode}.")
+                raise DemoError(f"kubectl {arguments[0]} ended with the exit code {result.returncode}.")
 
         demo.screen.heading("7. Create a namespace in that API server, and take a backup")
         if guest.try_kubectl("get", "namespace", "shop").returncode:
@@ -73,15 +86,14 @@ def _connect(demo: DemoContext, server: HostedApiServer) -> Iterator[kube.Cluste
     command = ["kubectl", "--kubeconfig", str(demo.cluster.kubeconfig), *forward]
     with (
         tempfile.TemporaryDirectory() as folder,
-        subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-        ) as process,
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process,
     ):
         try:
             assert process.stdout is not None
             first_line = process.stdout.readline()
             address = re.search(r"127\.0\.0\.1:\d+", first_line)
-            assert address, f"Cannot forward a port to the API server: {first_line}"
+            if address is None:
+                raise DemoError("Cannot forward a port to the API server. The output of kubectl is above.")
             kubeconfig = Path(folder) / "kubeconfig"
             kubeconfig.write_text(server.kubeconfig(f"https://{address[0]}"))
             yield kube.Cluster(kubeconfig)

@@ -3,104 +3,58 @@
 The demo runs the commands that it prints, and leaves everything running.
 """
 
-import argparse
 import shlex
+import shutil
 import sys
 import time
+from pathlib import Path
 
-import yaml
-
-from devtools import environment, feed, kube
+from devtools import environment, kube
 from devtools.demo import options as demo_options
-from devtools.demo.context import NAMESPACE, READY_TIMEOUT_SECONDS, DemoContext
+from devtools.demo.context import NAMESPACE, DemoContext, DemoError
 from devtools.demo.control_plane import bind_api_server, undo_deletion
+from devtools.demo.install import SAMPLE, set_up_demo
 from devtools.demo.screen import MemberLine, Screen
 from devtools.plugin import PLUGIN_PATH
-from devtools.project import OPERATOR, SAMPLES
 from localcluster.build import artifacts
-from localcluster.host import host_changes
-from localcluster.progress import Progress
-
-SAMPLE = SAMPLES / "etcdcluster-minimal.yaml"
-
-CLUSTER_CHANGES = f"""\
-The demo adds the following to the cluster:
-- An etcd cluster, a backup and a kube-apiserver in the namespace {NAMESPACE}
-    undo: {{kubectl}} delete namespace {NAMESPACE}
-- The operator, its CRDs and its RBAC objects. An installed operator is replaced.
-    undo (also deletes every other EtcdCluster): {{kubectl}} delete -f deploy/install.yaml"""
-
-
-def set_up_demo(options: argparse.Namespace, screen: Screen) -> DemoContext:
-    """Install the operator in the local cluster or in the user's cluster."""
-    etcd = str(yaml.safe_load(SAMPLE.read_text())["metadata"]["name"])
-    if options.kubeconfig:
-        screen.heading("1. Install the operator in your cluster")
-        kubectl = shlex.join(["kubectl", "--kubeconfig", str(options.kubeconfig)])
-        screen.output(CLUSTER_CHANGES.format(kubectl=kubectl))
-        cluster = kube.Cluster(options.kubeconfig)
-        image = options.image
-    else:
-        screen.heading("1. Start a local Kubernetes cluster and install the operator")
-        progress = Progress()
-        if not environment.exists(options.name):
-            screen.output(host_changes.describe(options.name))
-        version = f" --kubernetes {options.kubernetes}" if options.kubernetes else ""
-        screen.command(f"hack/cluster up --name {options.name} --nodes {options.nodes or environment.NODES}{version}")
-        environment.start_image_builds(progress)
-        local = environment.local_cluster(options.name, options.nodes, progress, kubernetes=options.kubernetes)
-        cluster = kube.Cluster(local.kubeconfig)
-        image = environment.load_images(local, progress)
-        screen.output(cluster.kubectl("get", "nodes"))
-    screen.command(f"kubectl apply -f deploy/install.yaml   # with image {image}")
-    environment.install(cluster, image)
-    screen.output(cluster.kubectl("get", "pods", "-n", OPERATOR))
-    return DemoContext(screen=screen, cluster=cluster, etcd=etcd)
 
 
 def create(demo: DemoContext) -> None:
     """Apply the sample manifest, and display the members as they start."""
     demo.screen.heading("2. Create a three-member etcd cluster with TLS and persistent volumes")
     demo.screen.output(SAMPLE.read_text())
-    environment.make_namespace(demo.cluster, NAMESPACE)
+    for _ in demo.poll(f"the deletion of the previous namespace {NAMESPACE}"):
+        if "deletionTimestamp" not in demo.get("namespace", NAMESPACE).get("metadata", {}):
+            break
+    demo.cluster.apply(environment.restricted_namespace(NAMESPACE))
     started = time.monotonic()
     demo.kubectl("apply", "-f", environment.relative_path(SAMPLE))
     watch_members(demo)
-    demo.cluster.wait_for_one(bool, "secrets", NAMESPACE, f"{demo.etcd}-client", timeout=60)
-    demo.screen.remark(
-        f"All members are healthy and the client Secret exists {time.monotonic() - started:.1f} s after apply."
-    )
+    demo.screen.remark(f"All members are healthy {time.monotonic() - started:.1f} s after apply.")
     demo.plugin("status", demo.etcd)
 
 
 def watch_members(demo: DemoContext, *, deleted_uid: str = "") -> None:
-    """Display the members until all are healthy and the pod with `deleted_uid` is replaced.
-
-    Raises kube.Timeout, whose message includes the last status.
-    """
-    status = ""
+    """Display the members until all are healthy and the pod with `deleted_uid` is replaced."""
     with demo.screen.members() as board:
-        for snapshots in feed.watch_resources(
-            demo.cluster.kubeconfig, ["pods", "etcdclusters"], NAMESPACE, timeout=READY_TIMEOUT_SECONDS
-        ):
-            etcd = snapshots.get("etcdclusters", {}).get(demo.etcd)
-            if etcd is None or "pods" not in snapshots:
-                continue
-            pods = members_of(snapshots["pods"], demo.etcd)
-            status = str(etcd.get("status", {}).get("message", ""))
-            phase = str(etcd.get("status", {}).get("phase", ""))
-            board.show({name: member_line(pod, etcd) for name, pod in pods.items()}, phase)
+        for _ in demo.poll("the members", hint=f"Run `kubectl describe -n {NAMESPACE} etcd {demo.etcd}`."):
+            listed = demo.list("pods", f"--selector=app.kubernetes.io/name=etcd,externaletcd.io/cluster={demo.etcd}")
+            pods = {pod["metadata"]["name"]: pod for pod in listed}
+            etcd = demo.get("etcdclusters.externaletcd.io", demo.etcd)
+            if not etcd:
+                raise DemoError(f"EtcdCluster {demo.etcd} was deleted.")
+            board.show({name: member_line(pod, etcd) for name, pod in pods.items()}, status_line(etcd))
             replaced = all(pod["metadata"]["uid"] != deleted_uid for pod in pods.values())
             ready = len(pods) == etcd["spec"]["members"] and all(map(kube.is_ready_pod, pods.values()))
             if replaced and ready and kube.is_true(etcd, "Ready"):
                 return
-    raise kube.Timeout(f"The cluster is not healthy after {READY_TIMEOUT_SECONDS:g} s. Status: {status or 'none yet'}")
 
 
-def members_of(pods: kube.Snapshot, etcd: str) -> kube.Snapshot:
-    """Select an EtcdCluster's member pods by their labels."""
-    labels = {"app.kubernetes.io/name": "etcd", "externaletcd.io/cluster": etcd}.items()
-    return {name: pod for name, pod in pods.items() if labels <= pod["metadata"].get("labels", {}).items()}
+def status_line(etcd: kube.Manifest) -> str:
+    """Return the phase of an EtcdCluster, and the message if the cluster needs the user's help."""
+    status = etcd.get("status", {})
+    phase: str = status.get("phase", f"waiting for an operator that watches {NAMESPACE}")
+    return f"{phase}. {status.get('message', '')}" if phase == "Blocked" else phase
 
 
 def member_line(pod: kube.Manifest, etcd: kube.Manifest) -> MemberLine:
@@ -143,16 +97,16 @@ def show_even_size_rejection(demo: DemoContext) -> None:
     demo.screen.command(shlex.join(["kubectl", *arguments]))
     result = demo.cluster.try_kubectl(*arguments)
     if not result.returncode:
-        raise AssertionError("The API server accepted four members. It should have rejected them.")
+        raise DemoError("The API server accepted four members. It should have rejected them.")
     demo.screen.output(result.stderr)
 
 
 def delete_leader_pod(demo: DemoContext) -> None:
     """Delete the leader's pod, and show that it recovers without data loss."""
-    etcd = demo.cluster.get("etcdclusters", NAMESPACE, demo.etcd) or {}
+    etcd = demo.get("etcdclusters.externaletcd.io", demo.etcd)
     leader = etcd["status"].get("leader") or f"{demo.etcd}-0"
     demo.screen.heading(f"5. Kill {leader}, the leader")
-    pod = demo.cluster.get("pods", NAMESPACE, leader) or {}
+    pod = demo.get("pod", leader)
     started = time.monotonic()
     demo.kubectl("delete", "pod", leader, "--wait=false")
     watch_members(demo, deleted_uid=pod["metadata"]["uid"])
@@ -160,21 +114,21 @@ def delete_leader_pod(demo: DemoContext) -> None:
     demo.plugin("ctl", demo.etcd, "--", "get", "greeting")
 
 
-def print_next_steps(demo: DemoContext, options: argparse.Namespace) -> None:
+def print_next_steps(demo: DemoContext) -> None:
     demo.screen.heading("The cluster is still running. Try next:")
-    kubeconfig = options.kubeconfig or f"$(hack/cluster kubeconfig --name {options.name})"
     folders = [PLUGIN_PATH]
-    if not options.kubeconfig:
-        folders.append(artifacts.ensure_kubectl(Progress()).parent)
+    kubectl = Path(shutil.which("kubectl") or "")
+    if kubectl.is_relative_to(artifacts.cache_dir()):
+        folders.append(kubectl.parent)
     demo.screen.output(
-        f'export PATH="$PATH:{":".join(map(str, folders))}"\n'
-        f"export KUBECONFIG={kubeconfig}\n"
+        f'export PATH="{":".join(map(str, folders))}:$PATH"\n'
+        f"export KUBECONFIG={shlex.quote(str(demo.cluster.kubeconfig))}\n"
         f"kubectl etcd -n {NAMESPACE} status {demo.etcd}\n"
         f"kubectl etcd -n {NAMESPACE} ctl {demo.etcd} -- member list -w table\n"
         "kubectl etcd --help"
     )
-    if not options.kubeconfig:
-        demo.screen.remark(f"To clean up: hack/cluster down --name {options.name}")
+    if demo.delete_command:
+        demo.screen.remark(f"To clean up: {demo.delete_command}")
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -186,9 +140,12 @@ def main(argv: list[str] | None = None) -> int:
         for step in (create, write_and_read, show_even_size_rejection, delete_leader_pod):
             step(demo)
         undo_deletion(demo, bind_api_server(demo))
-        print_next_steps(demo, options)
-    except (AssertionError, *environment.SETUP_ERRORS) as error:
+        print_next_steps(demo)
+    except (DemoError, *environment.SETUP_ERRORS) as error:
         print(f"hack/demo: {error}", file=sys.stderr)
+        return 1
+    except Exception as error:  # noqa: BLE001 - a traceback does not help someone who tries the project
+        print(f"hack/demo: The last step failed ({type(error).__name__}: {error}).", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         return 130

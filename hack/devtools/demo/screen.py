@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from rich.console import Console
 from rich.live import Live
+from rich.markup import escape
 from rich.table import Table
 
 
@@ -33,7 +34,7 @@ class Screen:
 
     def command(self, text: str) -> None:
         """Print a command with a shell prompt."""
-        self.console.print(f"[green]$[/green] {text}", soft_wrap=True)
+        self.console.print(f"[green]$[/green] {escape(text)}", soft_wrap=True)
 
     def output(self, text: str) -> None:
         """Print text without interpreting markup."""
@@ -41,7 +42,7 @@ class Screen:
 
     def remark(self, text: str) -> None:
         """Print a dimmed explanatory note."""
-        self.console.print(f"[dim]{text}[/dim]", soft_wrap=True)
+        self.console.print(f"[dim]{escape(text)}[/dim]", soft_wrap=True)
 
     @contextmanager
     def members(self) -> Iterator["MemberTable"]:
@@ -83,7 +84,7 @@ class MemberTable:
 
     def table(self) -> Table:
         """Render the current members as a table."""
-        table = Table(box=None, pad_edge=False, caption=self.status or None, caption_justify="left")
+        table = Table(box=None, pad_edge=False, caption=escape(self.status) or None, caption_justify="left")
         for title in ("member", "node", "state", "since"):
             table.add_column(title, min_width=8)
         for name, line in sorted(self.lines.items()):

@@ -1,15 +1,41 @@
 """Runs hack/demo against an existing cluster."""
 
+import base64
+import json
 import re
 import subprocess
+from pathlib import Path
+
+import yaml
 
 from devtools import kube
 from devtools.demo.context import NAMESPACE
 from devtools.project import OPERATOR, ROOT
 
 
-def test_demo_runs_with_existing_cluster_and_custom_image(cluster: kube.Cluster, operator_image: str) -> None:
-    command = [str(ROOT / "hack" / "demo"), "--kubeconfig", str(cluster.kubeconfig), "--image", operator_image]
+def with_credential_plugin(kubeconfig: Path, folder: Path) -> Path:
+    """Return a kubeconfig that gets its client certificate from a program, as those of access proxies do."""
+    config = yaml.safe_load(kubeconfig.read_text())
+    (user,) = config["users"]
+    version = "client.authentication.k8s.io/v1"
+    status = {
+        "clientCertificateData": base64.b64decode(user["user"]["client-certificate-data"]).decode(),
+        "clientKeyData": base64.b64decode(user["user"]["client-key-data"]).decode(),
+    }
+    credential = folder / "credential.json"
+    credential.write_text(json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": status}))
+    plugin = {"apiVersion": version, "command": "cat", "args": [str(credential)], "interactiveMode": "Never"}
+    user["user"] = {"exec": plugin}
+    path = folder / "my kubeconfig"
+    path.write_text(yaml.safe_dump(config))
+    return path
+
+
+def test_demo_runs_on_an_existing_cluster_and_keeps_its_operator(
+    cluster: kube.Cluster, operator_image: str, tmp_path: Path
+) -> None:
+    kubeconfig = with_credential_plugin(cluster.kubeconfig, tmp_path)
+    command = [str(ROOT / "hack" / "demo"), "--kubeconfig", str(kubeconfig), "--image", "another-operator:1"]
     try:
         result = subprocess.run(
             command, capture_output=True, text=True, timeout=300 * cluster.timeout_factor(), check=False, cwd=ROOT
@@ -29,7 +55,6 @@ def test_demo_runs_with_existing_cluster_and_custom_image(cluster: kube.Cluster,
         script = result.stdout.partition("Try next:")[2].partition("\n")[2]
         output = subprocess.check_output(["sh", "-ec", script], stdin=subprocess.DEVNULL, text=True, timeout=120)
         assert f"EtcdCluster {NAMESPACE}/sample: Ready" in output
-        # The installed operator uses the requested image.
         pods = cluster.list("pods", OPERATOR)
         assert {pod["spec"]["containers"][0]["image"] for pod in pods} == {operator_image}
     finally:

@@ -73,3 +73,18 @@ def test_undo_command_removes_only_packages_that_were_missing(monkeypatch: pytes
     assert host_changes.describe("demo").endswith("undo: apt-get autoremove buildah")
     monkeypatch.setattr(debian, "present", lambda proof: True)
     assert "apt-get" not in host_changes.describe("demo")
+
+
+def test_demo_uses_kind_only_if_the_docker_engine_responds(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    docker = tmp_path / "docker"
+    docker.touch(0o755)
+    docker.write_text("#!/bin/sh\n")
+    assert options.parse([]).use_kind
+
+    docker.write_text("#!/bin/sh\necho permission denied >&2\nexit 1")
+    with pytest.raises(SystemExit):
+        options.parse([])
+    assert "kind requires Docker: permission denied" in capsys.readouterr().err
