@@ -52,6 +52,17 @@ jobs:
         persist-credentials: false
     - uses: docker/setup-qemu-action@v3
     - uses: docker/setup-buildx-action@v3
+    - name: Build the amd64 image, whose cached layers the push reuses
+      uses: docker/build-push-action@v6
+      with:
+        context: .
+        file: Containerfile
+        load: true
+        tags: external-etcd-operator:candidate
+    - name: Follow the documentation on kind with that image
+      env:
+        KIND_OPERATOR_IMAGE: external-etcd-operator:candidate
+      run: hack/test kind -- tests/kind/test_first_day.py --exitfirst
     - name: Log in to the registry
       if: github.event_name == 'push'
       env:

@@ -49,6 +49,17 @@ jobs:
     - name: Run the tests as root, which the local cluster requires
       run: sudo hack/test --no-skip ${TIER:+"$TIER"}
 
+  kind:
+    name: hack/test kind
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    # Without root, the tests cannot fall back to stand-in images.
+    - run: hack/test kind
+
   platforms:
     name: hack/test platforms
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

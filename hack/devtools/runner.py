@@ -37,6 +37,8 @@ STATIC_CHECKS = {
 #: Each is a directory of `tests`.
 TEST_LAYERS = ("unit", "model", "integration", "e2e")
 LAYERS = (*STATIC_CHECKS, *TEST_LAYERS)
+#: The directory of the tests with Docker and kind. They share nothing with the others, and run only if they are named.
+KIND_LAYER = "kind"
 
 #: Each e2e worker has its own local cluster. With less than two cores for each, etcd's requests time out.
 E2E_WORKERS = 2 if (os.cpu_count() or 1) >= 4 else 1
@@ -47,6 +49,7 @@ PARALLEL = {
     "model": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
     "integration": ["--numprocesses=2", "--dist=loadfile"],
     "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"] if E2E_WORKERS > 1 else [],
+    KIND_LAYER: ["--capture=no", "--exitfirst"],  # Each test needs the previous ones, and takes minutes.
 }
 PYTEST = (sys.executable, "-m", "pytest")
 #: pytest's exit code when it selects no test.
@@ -70,6 +73,7 @@ EXAMPLES = """examples:
   hack/test all restore           one area, in all layers
   hack/test all model tls         one area in one layer
   hack/test unit -- -k quorum -x  pass arguments to pytest, which then runs in one process
+  hack/test kind                  follow the documentation with Docker and kind
   hack/test soak --minutes 60     check linearizability under random faults
 """
 
@@ -302,7 +306,7 @@ def build_parser() -> argparse.ArgumentParser:
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    selectors = f"all; platforms; soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
+    selectors = f"all; platforms; soak; kind; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
     parser.add_argument("selectors", nargs="*", metavar="SELECTOR", help=selectors)
     parser.add_argument("--keep", action="store_true", help="keep the local clusters of the e2e tests running")
     parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a default layer")
@@ -328,7 +332,7 @@ def parse(argv: Sequence[str]) -> Options:
     parser = build_parser()
     flags = parser.parse_intermixed_args(argv[:separator])
     selectors = set(flags.selectors)
-    if unknown := selectors - {"all", "platforms", "soak", *LAYERS, *AREAS}:
+    if unknown := selectors - {"all", "platforms", "soak", KIND_LAYER, *LAYERS, *AREAS}:
         parser.error(f"unknown layer or area: {', '.join(sorted(unknown))}. See --help.")
 
     if {"all", "platforms"} <= selectors:
@@ -350,7 +354,7 @@ def parse(argv: Sequence[str]) -> Options:
         if flags.seed:
             variables["STORM_SEED"] = flags.seed
 
-    layers = [layer for layer in LAYERS if layer in selectors]
+    layers = [layer for layer in (*LAYERS, KIND_LAYER) if layer in selectors]
     if names_test_files(arguments) and len(layers) != 1:
         parser.error(
             "a test path requires exactly one layer, for example: hack/test unit -- tests/unit/core/test_pki.py"

@@ -17,6 +17,12 @@ def page_id(page: Path) -> str:
     return str(page.relative_to(ROOT))
 
 
+def section(text: str, heading: str) -> str:
+    """Return the text below a second-level heading, up to the next one. Raises ValueError if there is no such one."""
+    _, rest = text.split(f"\n## {heading}\n")
+    return rest.partition("\n## ")[0]
+
+
 def code_blocks(text: str, *languages: str) -> list[str]:
     """Return the fenced blocks in these languages, without the indentation of an enclosing list."""
     found = re.findall(r"^ *```(\w*)[^\n]*\n(.*?)^ *```$", text, re.DOTALL | re.MULTILINE)

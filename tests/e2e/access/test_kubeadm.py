@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from devtools.kube import is_ready_pod
 from devtools.project import ROOT
@@ -27,7 +26,6 @@ from e2e.framework.backups import (
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, kill_operator
 from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster
-from localcluster.cluster import Cluster as LocalCluster
 from support.docs import code_blocks
 
 pytestmark = [pytest.mark.platform, pytest.mark.journey]
@@ -119,16 +117,6 @@ def scale_and_get_addresses(etcd: Etcd, members: int) -> list[str]:
         what=f"{members} members have an external address",
     )
     return external_addresses(etcd.get())
-
-
-def test_kind_sample_is_valid_kubeadm_configuration(local: LocalCluster) -> None:
-    """kind merges the sample's patch into a ClusterConfiguration of the newest API version."""
-    sample = yaml.safe_load((HOW_TO / "kind-external-etcd.yaml").read_text())
-    (patch,) = map(yaml.safe_load, sample["kubeadmConfigPatches"])
-    configuration = yaml.safe_dump({"apiVersion": "kubeadm.k8s.io/v1beta4", **patch})
-    script = f"cat > /tmp/kind.yaml <<'END'\n{configuration}\nEND\nkubeadm config validate --config /tmp/kind.yaml"
-    result = local.exec(local.nodes[0].name, ["sh", "-ec", script])
-    assert (result.returncode, "warning" in result.stderr.lower()) == (0, False), result
 
 
 def test_kubeadm_cluster_tolerates_member_failures(etcd: Etcd, tenant: Tenant) -> None:
