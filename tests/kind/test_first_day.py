@@ -6,8 +6,11 @@
 import json
 import os
 import shutil
+import time
+from datetime import UTC, datetime, timedelta
 
 import pytest
+from cryptography import x509
 
 from devtools.project import OPERATOR, ROOT
 from etcd_operator.core.apiserver.task import PKI_FOLDER
@@ -20,6 +23,8 @@ from support.docs import code_blocks, section
 pytestmark = pytest.mark.journey
 
 CLUSTERS = ("etcd-operator", "tenant-a")
+#: The shortest lifetime that the API allows. It stands for the default of 90 days.
+CERTIFICATE_MINUTES = 10
 README = (ROOT / "README.md").read_text()
 TENANT = "kubectl --kubeconfig sample-etcd/kubeconfig"
 ON_TENANT_NODE = "docker exec tenant-a-control-plane"
@@ -72,6 +77,10 @@ def test_examples_of_the_readme(user: Workstation) -> None:
 
 
 def test_second_kind_cluster_stores_its_objects_in_the_etcd(user: Workstation) -> None:
+    tls = {"certificateDuration": f"{CERTIFICATE_MINUTES}m", "renewBefore": "5m"}
+    user.run(f"kubectl patch etcd sample --type merge -p '{json.dumps({'spec': {'tls': tls}})}'")
+    user.run("kubectl delete secret sample-client && kubectl wait secret/sample-client --for=create --timeout=2m")
+
     use_node_port, wait_for_addresses, _ = guide("expose.md", "Steps")
     user.run(use_node_port + wait_for_addresses)
     user.run("".join(guide("external-etcd.md", "kind")))
@@ -101,16 +110,14 @@ def test_second_cluster_survives_scaling(user: Workstation, members: int) -> Non
     assert_tenant_has_its_data_and_accepts_writes(user, f"members-{members}")
 
 
-def test_second_cluster_survives_a_certificate_renewal(user: Workstation) -> None:
-    read_certificate = f"{ON_TENANT_NODE} cat {PKI_FOLDER}/tls.crt"
-    user.run(f"{read_certificate} > previous.crt")
-    # The certificates last 90 days, so they are now due for renewal.
-    patch = {"spec": {"tls": {"certificateDuration": "8760h", "renewBefore": "2400h"}}}
-    user.run(f"kubectl patch etcd sample --type merge -p '{json.dumps(patch)}'")
-    user.wait_until(f"{read_certificate} > current.crt\n! cmp previous.crt current.crt")
+def test_second_cluster_outlives_the_exported_certificate(user: Workstation) -> None:
+    exported = (user.checkout / "sample-etcd/pki/apiserver-etcd-client.crt").read_bytes()
+    remaining = x509.load_pem_x509_certificate(exported).not_valid_after_utc - datetime.now(UTC)
+    assert remaining < timedelta(minutes=CERTIFICATE_MINUTES)
+    print(f"Waiting {remaining.total_seconds():.0f} s for the exported certificate to expire.")
+    time.sleep(max(0, remaining.total_seconds()))
 
-    # Without the exported files and its connections, the API server depends on the renewed certificate.
-    user.run("rm -r sample-etcd/pki/*")
+    # etcd checks a certificate only when a connection starts.
     assert "deleted" in user.run("kubectl delete pods --selector=app.kubernetes.io/name=etcd-proxy")
     user.wait_until(f"{TENANT} get --raw /readyz")
     user.run(WAIT_UNTIL_READY)
