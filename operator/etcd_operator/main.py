@@ -22,6 +22,7 @@ import structlog
 
 from etcd_operator.api.base import VERSION
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.caching_client import CachingKube
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
@@ -29,6 +30,7 @@ from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.rate_limit import RateLimiter
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS
+from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.kube.names import GROUP
 from etcd_operator.runtime import logs
 from etcd_operator.runtime.clock import SYSTEM_CLOCK
@@ -41,7 +43,7 @@ from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
 from etcd_operator.runtime.shards import with_shard_gate
 from etcd_operator.runtime.watchdog import ApiServerUnreachableError, ApiServerWatchdog
-from etcd_operator.runtime.watches import Watcher
+from etcd_operator.runtime.watches import Watcher, WatchTrial
 
 #: One `kubectl apply` installs both the CRDs and the operator, so the CRDs may appear slightly later.
 CRD_WAIT_SECONDS = 30.0
@@ -54,6 +56,8 @@ WATCHES_GRACE_SECONDS = 2.0
 RELEASE_TIMEOUT_SECONDS = 5.0
 #: Initial and maximum delay before failed watches are restarted.
 WATCH_BACKOFF_SECONDS = (0.5, 10.0)
+#: The seconds that a trial of the watches may take. They grow, so that a slow API server cannot fail every trial.
+TRIAL_BACKOFF = Backoff(minimum=5.0, maximum=120.0)
 
 log = structlog.get_logger(__name__)
 
@@ -170,6 +174,8 @@ class Operator:
         self._watcher: Watcher | None = None
         #: Why the custom resources are unavailable, or "" once the API server serves them.
         self._crd_problem = "The operator has not contacted the API server yet."
+        #: Why this replica does not take part in the election yet.
+        self._watch_problem = "This replica has not started a watch yet."
         #: Port of the health server, or 0 before it starts.
         self.health_port = 0
 
@@ -226,12 +232,33 @@ class Operator:
             events = EventRecorder(kube, instance=settings.pod_name)
             controllers = self._controller_factory(kube, events, settings, self._metrics)
 
-            if await _run_until_stopped(stop, self._wait_for_kinds(kube, controllers)):
+            if await _run_until_stopped(stop, self._wait_until_able_to_watch(kube, controllers)):
                 return
             self._leader = leader
             if await _run_until_stopped(stop, leader.acquire()):
                 return
             await self._run_as_leader(stop, kube, events, controllers, leader)
+
+    async def _wait_until_able_to_watch(self, kube: Kube, controllers: Sequence[Controller]) -> None:
+        """Repeat a trial of the watches until it passes, so that a broken replica is never ready or the leader."""
+        kinds = [controller.kind for controller in controllers]
+        seconds = TRIAL_BACKOFF.minimum
+        while True:
+            await self._wait_for_kinds(kube, controllers)
+            cache = WatchCache(kube)
+            trial = WatchTrial(
+                kinds, self._settings.watch_namespaces, cache=cache, observer=self._metrics.record_api_request
+            )
+            self._metrics.watch_cache(cache)
+            retry_at = monotonic() + min(seconds, WATCH_BACKOFF_SECONDS[1])
+            problem = await trial.find_problem(seconds)
+            if not problem:
+                self._metrics.watch_cache(None)
+                return
+            self._watch_problem = problem
+            log.warning("watches.failed", error=problem)
+            await asyncio.sleep(retry_at - monotonic())
+            seconds = TRIAL_BACKOFF.after(seconds)
 
     async def _run_as_leader(
         self,
@@ -322,8 +349,10 @@ class Operator:
                 watchdog.record_result(None)
                 problem = _missing_kinds_message(missing) if missing else ""
                 deadline = deadline or monotonic() + CRD_WAIT_SECONDS
+                event = "operator.waiting_for_crds"
             except KubeError as error:
                 problem, deadline = f"Cannot discover the API server's resources: {error}", None
+                event = "operator.waiting_for_api_server"
                 watchdog.record_result(error)
             if not problem:
                 self._crd_problem = ""
@@ -331,7 +360,7 @@ class Operator:
             if deadline and monotonic() > deadline:
                 raise StartError(problem)
             if problem != self._crd_problem:
-                log.warning("operator.waiting_for_crds", problem=problem)
+                log.warning(event, problem=problem)
                 self._crd_problem = problem
             await asyncio.sleep(1.0)
 
@@ -349,7 +378,7 @@ class Operator:
         if self._crd_problem:
             return [self._crd_problem]
         if self._leader is None:
-            return ["Leader election has not started yet."]
+            return [self._watch_problem]
         if self._leader.problem:
             return [self._leader.problem]
         if self._leader.is_leader and not self._leader.may_write():

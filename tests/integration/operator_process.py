@@ -5,7 +5,7 @@ import json
 import os
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -66,7 +66,9 @@ async def start(namespace: str) -> AsyncIterator[Start]:
     """Yield a function that starts a replica: `await start(kubeconfig)`."""
     replicas: list[Replica] = []
 
-    async def make(kubeconfig: Path, module: str = "integration.toy_operator", **environment: str) -> Replica:
+    async def make(
+        kubeconfig: Path, module: str = "integration.toy_operator", wrapper: Sequence[str] = (), **environment: str
+    ) -> Replica:
         settings = {
             "KUBECONFIG": str(kubeconfig),
             "WATCH_NAMESPACES": namespace,
@@ -78,6 +80,7 @@ async def start(namespace: str) -> AsyncIterator[Start]:
             "PYTHONPATH": os.pathsep.join([str(TESTS), os.environ.get("PYTHONPATH", "")]),
         }
         process = await asyncio.create_subprocess_exec(
+            *wrapper,
             sys.executable,
             "-m",
             module,

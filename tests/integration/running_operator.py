@@ -60,7 +60,7 @@ def run(monkeypatch: pytest.MonkeyPatch, namespace: str) -> Run:
     """Provide `async with run(kubeconfig, **settings)`, which starts an operator and waits until it holds its Lease."""
 
     @asynccontextmanager
-    async def start(kubeconfig: Path, **settings: Any) -> AsyncIterator[RunningOperator]:
+    async def start(kubeconfig: Path, *, must_lead: bool = True, **settings: Any) -> AsyncIterator[RunningOperator]:
         monkeypatch.setenv("KUBECONFIG", str(kubeconfig))
         running, stop = RunningOperator(), asyncio.Event()
         defaults = Settings(
@@ -70,13 +70,15 @@ def run(monkeypatch: pytest.MonkeyPatch, namespace: str) -> Run:
         running.operator = Operator(effective_settings, running.compose)
         task = asyncio.create_task(running.operator.run(stop))
 
-        async def leads() -> bool:
+        async def has_started() -> bool:
             if task.done():
                 task.result()
-            return running.operator.health_port > 0 and "leader 1.0" in (await running.read("/metrics"))[1]
+            if not running.operator.health_port:
+                return False
+            return not must_lead or "leader 1.0" in (await running.read("/metrics"))[1]
 
         try:
-            await until(leads)
+            await until(has_started)
             yield running
         finally:
             stop.set()

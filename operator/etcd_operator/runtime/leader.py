@@ -64,7 +64,7 @@ class LeaderElector:
         self._duration = duration
         self._clock = clock
         #: Why this replica cannot take part in the election, or None if it can.
-        self.problem: str | None = None
+        self.problem: str | None = "This replica has not read the Lease yet."
         #: The last observed Lease spec, and the local time when it was first observed.
         self._observed_spec: dict[str, Any] | None = None
         self._observed_at = 0.0

@@ -73,6 +73,8 @@ class Metrics:
         self._own_shard_leader = shard_leader.labels(shard)
         self._objects = ObjectCollector()
         registry.register(self._objects)
+        self._cache_collector = _CacheCollector()
+        registry.register(self._cache_collector)
 
     def record_reconcile(self, kind: str, outcome: str, seconds: float) -> None:
         self._reconciles.labels(kind, outcome).observe(seconds)
@@ -115,9 +117,9 @@ class Metrics:
         for kind in kinds:
             gauge.labels(kind).set_function(partial(lambda name: depth().get(name, 0), kind))
 
-    def watch_cache(self, cache: WatchCache) -> None:
-        """Export the size and the state of the watch cache."""
-        self.registry.register(_CacheCollector(cache))
+    def watch_cache(self, cache: WatchCache | None) -> None:
+        """Export the size and the state of this watch cache instead of the previous one."""
+        self._cache_collector.cache = cache
 
     def text(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
@@ -125,18 +127,19 @@ class Metrics:
 
 
 class _CacheCollector(prometheus.registry.Collector):
-    def __init__(self, cache: WatchCache) -> None:
-        self._cache = cache
+    cache: WatchCache | None = None
 
     def collect(self) -> Iterable[Metric]:
+        if self.cache is None:
+            return
         yield GaugeMetricFamily(
-            f"{PREFIX}_cache_size_bytes", "Compressed size of the objects in the watch cache.", self._cache.total_bytes
+            f"{PREFIX}_cache_size_bytes", "Compressed size of the objects in the watch cache.", self.cache.total_bytes
         )
         synced = GaugeMetricFamily(
             f"{PREFIX}_cache_synced",
-            "1 if the watches of a kind work. 0 if the operator reads the kind from the API server instead.",
+            "1 if the watches of a kind work. Exported by the leader, and by a replica that cannot watch yet.",
             labels=["kind"],
         )
-        for kind, is_synced in self._cache.synced_kinds().items():
+        for kind, is_synced in self.cache.synced_kinds().items():
             synced.add_metric([kind], is_synced)
         yield synced

@@ -13,7 +13,7 @@ import contextlib
 import random
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from time import monotonic
 from typing import Any, cast
@@ -38,6 +38,7 @@ from etcd_operator.core.kube.names import (
     MANAGER,
     Manifest,
 )
+from etcd_operator.core.problem import list_names
 from etcd_operator.runtime.controller import Key
 
 #: Events for these resources are mapped to a custom resource through the object's labels and annotations.
@@ -57,6 +58,9 @@ HEARTBEAT_TIMEOUT_SECONDS = 60.0
 MAX_RETRY_SECONDS = 5.0
 #: Kopf is restarted after this many heartbeats without an open request. They must outlast `MAX_RETRY_SECONDS`.
 MAX_IDLE_HEARTBEATS = 8
+
+#: Keeps the lists and watches of a trial empty. It does not affect which permissions they need.
+TRIAL_FIELD_SELECTOR = f"metadata.namespace={MANAGER}-watch-trial"
 
 #: What one watch covers: a resource and a namespace, or None for all.
 Scope = tuple[Resource, str | None]
@@ -165,6 +169,8 @@ class Watcher:
                 registry=self._registry(activity),
                 settings=self._settings(),
                 standalone=True,
+                # By default, Kopf looks up the user name, and a container's UID usually has no account.
+                identity=cast(Any, MANAGER),
                 stop_flag=stop,
                 **({"namespaces": self._namespaces} if self._namespaces else {"clusterwide": True}),
             )
@@ -320,16 +326,20 @@ class Watcher:
         if scope is None:
             return await handler(request)
         is_watch = "watch" in url.query
-        succeeded = False
+        status = 0
         try:
             response = await (handler(request) if is_watch else self._list_page(scope, request, handler))
-            succeeded = response.ok
-            if is_watch and succeeded:
+            status = response.status
+            if is_watch and response.ok:
                 response.content = cast(aiohttp.StreamReader, _CheckedEvents(response.content))
             return response
         finally:
-            if is_watch or not succeeded:
-                self._notify(self._cache.set_watching, *scope, succeeded)
+            if is_watch or status != HTTPStatus.OK:
+                self._notify(self._record_status, scope, status)
+
+    def _record_status(self, scope: Scope, status: int) -> None:
+        """Receive the HTTP status of a watch or of a failed list, or 0 if there was no response."""
+        self._cache.set_watching(*scope, status == HTTPStatus.OK)
 
     async def _list_page(
         self, scope: Scope, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
@@ -362,6 +372,66 @@ class Watcher:
         assert isinstance(response, _Response)
         response.replacement = page
         return response
+
+
+class WatchTrial(Watcher):
+    """Starts the same watches as the leader, but selects no objects. This shows whether a replica could lead."""
+
+    def __init__(
+        self, kinds: Sequence[str], namespaces: Sequence[str], *, cache: WatchCache, observer: RequestObserver
+    ) -> None:
+        """`cache` must not be the controllers' cache, because it would tell them that no object exists."""
+        super().__init__(
+            kinds, namespaces, cache=cache, on_change=lambda key: None, on_list=lambda: None, observer=observer
+        )
+        self._statuses = {namespace: dict.fromkeys(self._resources, 0) for namespace in self._namespaces or (None,)}
+        self._has_opened_all = asyncio.Event()
+
+    async def find_problem(self, seconds: float) -> str:
+        """Watch for at most `seconds`. Return why this replica cannot work, or "" if it can.
+
+        One working namespace is enough. Otherwise, the deletion of one namespace and its Role would stop all others.
+        """
+        watching = asyncio.create_task(self.run())
+        opening = asyncio.create_task(self._has_opened_all.wait())
+        try:
+            await asyncio.wait((watching, opening), timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+            if watching.done() and (error := watching.exception()):
+                return f"Cannot start the watches: {type(error).__name__}: {error}"
+        finally:
+            self.stop()
+            watching.cancel()
+            opening.cancel()
+        problems = [_find_watch_problem(namespace, statuses) for namespace, statuses in self._statuses.items()]
+        return problems[0] if all(problems) else ""
+
+    def _settings(self) -> kopf.OperatorSettings:
+        settings = super()._settings()
+        for resource in self._resources:
+            settings.watching.field_selectors[resource.group, resource.version, resource.plural] = TRIAL_FIELD_SELECTOR
+        return settings
+
+    def _record_status(self, scope: Scope, status: int) -> None:
+        super()._record_status(scope, status)
+        resource, namespace = scope
+        self._statuses[namespace][resource] = status
+        if set(self._statuses[namespace].values()) == {HTTPStatus.OK}:
+            self._has_opened_all.set()
+
+
+def _find_watch_problem(namespace: str | None, statuses: Mapping[Resource, int]) -> str:
+    """Describe the failed watches of a namespace, or return "" if the replica is not at fault.
+
+    If the API server fails for only some kinds, as for a Secret that it cannot decrypt, no replica would do better.
+    """
+    failed = {resource: status for resource, status in statuses.items() if status != HTTPStatus.OK}
+    is_server_at_fault = all(status >= 500 or status == HTTPStatus.TOO_MANY_REQUESTS for status in failed.values())
+    if is_server_at_fault and len(failed) < len(statuses):
+        return ""
+    causes = [f"{kind.plural} ({f'HTTP {status}' if status else 'no response'})" for kind, status in failed.items()]
+    where = f" in namespace {namespace}" if namespace else ""
+    advice = " Allow the operator to list and watch them." if HTTPStatus.FORBIDDEN in failed.values() else ""
+    return f"Cannot watch {list_names(causes)}{where}.{advice}"
 
 
 class _Activity:

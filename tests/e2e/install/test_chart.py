@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from devtools import environment, kube
-from devtools.helm import Helm
+from devtools.helm import Helm, HelmError
 from devtools.project import CHART, OPERATOR, SAMPLES
 from e2e.framework.cluster import OPERATOR_PODS, Etcd, Writer, identity
 
@@ -38,6 +38,17 @@ def chart_with_new_column(folder: Path) -> Path:
     columns = crd["spec"]["versions"][0]["additionalPrinterColumns"]
     columns.append({"name": "Upgraded", "type": "string", "jsonPath": ".metadata.name"})
     path.write_text(yaml.safe_dump(crd))
+    return chart
+
+
+def chart_without_job_watch(folder: Path) -> Path:
+    """Copy the chart, and remove the operator's permission to watch Jobs. The Lease and all other requests work."""
+    chart = folder / CHART.name
+    shutil.copytree(CHART, chart)
+    path = chart / "files" / "rbac" / "watched-namespace.yaml"
+    rules = yaml.safe_load(path.read_text())
+    next(rule for rule in rules if rule["resources"] == ["jobs"])["verbs"].remove("watch")
+    path.write_text(yaml.safe_dump(rules))
     return chart
 
 
@@ -99,6 +110,46 @@ def test_release_lifecycle_does_not_disturb_etcd(
     assert identity(etcd) == original_identity
     assert etcd.container("sample-0") == container
     assert_helper_pods_get_pull_secrets(etcd)
+
+
+def test_only_an_operator_that_can_watch_is_rolled_out(
+    helm: Helm, cluster: kube.Cluster, namespace: str, operator_image: str, tmp_path: Path
+) -> None:
+    """The operator also runs with a UID that has no account, as on OpenShift."""
+
+    def pod_names(*, ready: bool) -> list[str]:
+        pods = cluster.list("pods", OPERATOR, labels=OPERATOR_PODS)
+        pods = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+        return [pod["metadata"]["name"] for pod in pods if kube.is_ready_pod(pod) == ready]
+
+    def assert_release_fails() -> None:
+        with pytest.raises(HelmError, match=r"deadline exceeded|timed out"):
+            helm.run(*release, broken_chart, "--timeout=40s", values={**values, "podLabels": {"broken": "yes"}})
+        (pod,) = pod_names(ready=False)
+        log = cluster.kubectl("logs", "-n", OPERATOR, pod)
+        assert "HTTP 403" in log
+        assert "election." not in log
+
+    repository, _, tag = operator_image.rpartition(":")
+    values = {
+        "image": {"repository": repository, "tag": tag},
+        "replicas": 1,
+        "podSecurityContext": {"runAsUser": 1000680000},
+    }
+    release = ("upgrade", "--install", NAMESPACE, "--wait", "--take-ownership", "--force-conflicts", OPERATOR)
+    broken_chart = chart_without_job_watch(tmp_path)
+    cluster.kubectl("delete", "deployment", "-n", OPERATOR, OPERATOR, "--ignore-not-found")
+    cluster.wait_until_gone("pods", OPERATOR, labels=OPERATOR_PODS)
+    assert_release_fails()
+
+    helm.run(*release, CHART, values=values)
+    etcd = Etcd(cluster=cluster, namespace=namespace, name="sample")
+    etcd.create(members=1)
+    (working_pod,) = pod_names(ready=True)
+
+    assert_release_fails()
+    assert pod_names(ready=True) == [working_pod]
+    wait_for_repair(etcd)
 
 
 @pytest.mark.platform

@@ -67,6 +67,7 @@ def quota(percent: int) -> Series:
 
 LEADER = f"{gauges.PREFIX}_leader"
 SHARD_LEADER = f'{gauges.PREFIX}_shard_leader{{shard="a"}}'
+WATCH = f'{gauges.PREFIX}_cache_synced{{kind="Job"}}'
 OPERATOR = {LEADER: ALWAYS}
 AVAILABLE = OPERATOR | available("True", Reason.QUORUM_HEALTHY)
 HEALTHY = AVAILABLE | member("up", ALWAYS) | member("etcd_server_has_leader", ALWAYS)
@@ -163,6 +164,10 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "shard-failover": (OPERATOR | {SHARD_LEADER: "1x9 0 0 1x18"}, []),
     "shard-without-leader": (OPERATOR | {SHARD_LEADER: NEVER}, ["EtcdOperatorShardNoLeader"]),
     "no-shard-has-leader": ({LEADER: NEVER, SHARD_LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
+    "watch-fails": (OPERATOR | {WATCH: AT_FIRST, WATCH.replace("Job", "Pod"): ALWAYS}, ["EtcdOperatorWatchesFailing"]),
+    "watch-flaps": (OPERATOR | {WATCH: " ".join(["0 1"] * 15)}, ["EtcdOperatorWatchesFailing"]),
+    "watch-recovers": (OPERATOR | {WATCH: "1x9 0x4 1x15"}, []),
+    "standby-passes-its-trial": (OPERATOR | {WATCH: "0 stale"}, []),
     "only-standby": ({LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
 }
 
@@ -173,7 +178,7 @@ def test_only_expected_alerts_fire(tmp_path: Path) -> None:
     for name, (series, alerts) in CASES.items():
         samples = []
         for alert in alerts:
-            cluster = "" if alert.endswith("NoLeader") else CLUSTER
+            cluster = "" if alert.endswith(("NoLeader", "WatchesFailing")) else CLUSTER
             samples.append({"labels": f'{{alertname="{alert}", {cluster}}}', "value": 1})
         # The comment identifies the case in promtool's output.
         fired = f"group by (alertname, etcd_namespace, etcd_cluster) (max_over_time({FIRING}[1h])) # {name}"

@@ -101,7 +101,7 @@ async def test_leader_regains_the_lease_after_an_api_server_outage(
         await leader.waits("election.leading")
         proxy.fault = lambda request: 503
         await leader.waits("operator.leadership_lost", seconds=4)
-        await leader.waits("operator.waiting_for_crds", seconds=20)
+        await leader.waits("operator.waiting_for_api_server", seconds=20)
         proxy.fault = lambda request: None
         await leader.waits("election.leading", times=2, seconds=20)
         await kube.apply(etcd_cluster(namespace, "a"))

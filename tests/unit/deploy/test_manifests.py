@@ -87,6 +87,8 @@ def test_role_bindings_reference_bundled_roles_and_service_account(install: str)
 def test_operator_has_two_restricted_replicas(install: str) -> None:
     spec = one(install, "Deployment")["spec"]
     assert spec["replicas"] == 2
+    # `helm --wait` tolerates this many unready replicas, and a broken upgrade would stop as many working ones.
+    assert spec["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
     pod, (container,) = spec["template"]["spec"], spec["template"]["spec"]["containers"]
     assert pod["securityContext"]["runAsNonRoot"]
     assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}

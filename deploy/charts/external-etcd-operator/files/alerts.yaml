@@ -306,6 +306,19 @@ groups:
         EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} did not complete its restart, and the other clusters wait.
         Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  # The average also catches a watch that opens and fails again and again.
+  - alert: EtcdOperatorWatchesFailing
+    expr: |
+      min by (namespace, pod) (avg_over_time(external_etcd_operator_cache_synced[3m])) < 0.8
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: A replica of the etcd operator cannot watch the Kubernetes API.
+      description: >-
+        Pod {{ $labels.namespace }}/{{ $labels.pod }} notices changes late or not at all.
+        Run: kubectl logs {{ $labels.pod }} -n {{ $labels.namespace }}
+
   - alert: EtcdOperatorNoLeader
     expr: |
       absent(external_etcd_operator_leader == 1)
