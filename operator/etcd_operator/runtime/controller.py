@@ -4,6 +4,7 @@ Controllers are level-triggered. They receive an object's key instead of the eve
 affect the result.
 """
 
+import asyncio
 import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
@@ -22,7 +23,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Conflict, KubeError, NotFound, TooLarge
+from etcd_operator.clients.kube.errors import Conflict, KubeError, LeadershipLost, NotFound, TooLarge
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.clients.kube.store_pods import StoreRunReader
@@ -32,10 +33,11 @@ from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.conditions import (
     INPUT_TOO_LARGE,
+    RECONCILE_FAILED,
     Event,
     as_json,
     has_changed,
-    mark_too_large,
+    mark_stale,
     status_manifest,
 )
 from etcd_operator.core.kube.names import Manifest
@@ -53,6 +55,10 @@ log = structlog.get_logger(__name__)
 CONFLICT_RETRY_SECONDS = 0.1
 #: The seconds before a blocked object is retried, by the time since its status changed.
 BLOCKED_BACKOFF = Backoff(minimum=0.0, maximum=120.0, factor=0.25)
+#: Failed requests are routine. They are reported on the object only after its reconciles have failed for this long.
+REQUEST_FAILURE_GRACE_SECONDS = 30.0
+#: The least time between two reports of a failure in one status. A failure that comes and goes must not cause a loop.
+FAILURE_STATUS_INTERVAL_SECONDS = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,18 +192,23 @@ class Memory:
     failed_writes: FailedWrites = field(default_factory=FailedWrites)
     dependencies: tuple[Key, ...] = ()
     annotation_warnings: tuple[str, ...] = ()
-    #: Since when every reconcile has failed with `TooLarge`.
-    too_large_since: datetime | None = None
+    #: Since when every reconcile has failed.
+    failing_since: datetime | None = None
+    #: The monotonic times from which a failed request is reported, and from which the status may report a failure.
+    request_grace_ends_at: float = 0.0
+    next_failure_status_at: float = 0.0
+    #: Whether the last reconcile has written or confirmed the status, even if it failed afterward.
+    is_status_current: bool = False
+    has_timed_out: bool = False
     #: The last known `spec.clusterRef`. It provides the metric labels if the object becomes too large to read.
     cluster_ref: Manifest | None = None
 
 
 MemoryT = TypeVar("MemoryT", bound=Memory)
-ResultT = TypeVar("ResultT", bound=Result | None)
 
 
 class BaseController(ABC, Generic[MemoryT]):
-    """Handles deletion, per-object memory, write conflicts, unparsable objects, and status updates for one kind.
+    """Handles deletion, per-object memory, write conflicts, failed reconciles, and status updates for one kind.
 
     A subclass sets `kind` and `memory_type`, and implements `sync`. It can override `sync_cached`, `poll`, `finalize`
     and `release`. `sync` and `finalize` receive an object that was just read from the API server.
@@ -205,11 +216,12 @@ class BaseController(ABC, Generic[MemoryT]):
 
     kind: str
     memory_type: type[MemoryT]
-    #: The conditions that become Unknown while a reconcile needs an object or list that is too large to read. Backups
-    #: and restores have none, because their conditions record an outcome instead of the current health.
+    #: The conditions besides Ready that describe the current health, and become Unknown while reconciles fail.
     live_conditions: tuple[str, ...] = ()
-    #: The phase that is reported together with those Unknown conditions.
-    unknown_phase = "Degraded"
+    #: The phase that is reported together with them. None for a task, whose phase records its progress.
+    unknown_phase: str | None = None
+    #: The phases in which the status records the outcome of a task. A failure is then reported only in an event.
+    final_phases: tuple[str, ...] = ()
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -249,22 +261,42 @@ class BaseController(ABC, Generic[MemoryT]):
         return tuple(self._dependents.get(key, ()))
 
     async def reconcile(self, key: Key, *, changed: bool) -> Result:
-        memory = self._memories.get(key)
         try:
-            if memory is not None and memory.too_large_since is not None:
-                # Cached objects are smaller, so only a read from the API server shows that the problem is gone.
-                result = await self._read_and_run(key, self.sync)
-                memory.too_large_since = None
-                return result
-            if changed or memory is None or memory.terminating:
-                return await self._run_cached_or_live(key, self.sync_cached, self.sync)
-            return await self.poll(memory)
+            return await self._reconcile(key, changed=changed)
         except Conflict as error:
             log.info("reconcile.conflict", error=str(error))
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
         except TooLarge as error:
             await self.report_too_large(key, error)
             raise
+        except LeadershipLost:
+            raise
+        except asyncio.CancelledError:
+            if memory := self._memories.get(key):
+                memory.has_timed_out = True  # The next reconcile reports it. After a shutdown, there is none.
+            raise
+        except Exception as error:
+            if memory := self._memories.get(key):
+                await self._report_failure(memory, _describe_error(error), is_request=isinstance(error, KubeError))
+            raise
+
+    async def _reconcile(self, key: Key, *, changed: bool) -> Result:
+        memory = self._memories.get(key)
+        if memory is None:
+            return await self._run_cached_or_live(key, self.sync_cached, self.sync)
+        if memory.has_timed_out:
+            memory.has_timed_out = False
+            limit = self._context.settings.reconcile_timeout_seconds
+            await self._report_failure(memory, f"An attempt took more than {limit:.0f} seconds.")
+        memory.is_status_current = False
+        if memory.failing_since is not None:
+            # A cached evaluation or a poll does less, so only a full reconcile shows that the problem is gone.
+            result = await self._read_and_run(key, self.sync)
+            memory.failing_since = None
+            return result
+        if changed or memory.terminating:
+            return await self._run_cached_or_live(key, self.sync_cached, self.sync)
+        return await self.poll(memory)
 
     async def _run_cached_or_live(
         self,
@@ -288,7 +320,7 @@ class BaseController(ABC, Generic[MemoryT]):
         is_recreated = memory is not None and memory.uid != raw["metadata"]["uid"]
         if is_recreated or raw["metadata"].get("deletionTimestamp") or ShardAssignment.of(raw).shard != self._shard:
             return None
-        return await self._run(await self._remember(key, raw), raw, sync)
+        return await sync(await self._remember(key, raw), raw)
 
     async def _read_and_run(self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result]]) -> Result:
         """Read the object from the API server. Pass it to `sync`, or to `finalize` if it is terminating."""
@@ -298,8 +330,9 @@ class BaseController(ABC, Generic[MemoryT]):
             await self.forget(key)
             return Result()
         memory = await self._remember(key, raw)
+        handler = self.finalize if memory.terminating else sync
         try:
-            result = await self._run(memory, raw, self.finalize if memory.terminating else sync)
+            result = await handler(memory, raw)
         except RejectedError as rejected:
             self._events.emit(raw, "Warning", rejected.problem.reason, rejected.problem.message)
             return Result(requeue_after=rejected.problem.requeue_after)
@@ -319,15 +352,6 @@ class BaseController(ABC, Generic[MemoryT]):
         memory.cluster_ref = (raw.get("spec") or {}).get("clusterRef")
         self._report_ignored_annotations(memory, raw)
         return memory
-
-    async def _run(
-        self, memory: MemoryT, raw: Manifest, handler: Callable[[MemoryT, Manifest], Awaitable[ResultT]]
-    ) -> ResultT:
-        try:
-            return await handler(memory, raw)
-        except ValidationError as error:
-            self._report_unparsable(raw, error)
-            raise
 
     async def forget(self, key: Key) -> None:
         """Drop the memory, metrics and connections of an object that was deleted or belongs to another shard."""
@@ -375,7 +399,10 @@ class BaseController(ABC, Generic[MemoryT]):
         self._on_object(key, {**raw, "status": fields})
         if is_due is None:
             is_due = has_changed(raw, status)
+        memory = self._memories.get(key)
         if not is_due:
+            if memory:
+                memory.is_status_current = True
             return None
         manifest = status_manifest(raw, fields)
         if is_cached:
@@ -384,7 +411,8 @@ class BaseController(ABC, Generic[MemoryT]):
             updated = await self._kube.apply_status(manifest)
         except NotFound:
             return None
-        if memory := self._memories.get(key):
+        if memory:
+            memory.is_status_current = True
             memory.status_changed_at = self._clock.monotonic()
         distinct: dict[tuple[str, str], Event] = {}
         for event in events:
@@ -408,55 +436,90 @@ class BaseController(ABC, Generic[MemoryT]):
         memory.annotation_warnings = warnings
 
     async def report_too_large(self, key: Key, error: TooLarge) -> None:
-        """Report an oversized object or list in an event, and set the `live_conditions` to Unknown."""
+        """Report an oversized object or list in an event and in the status."""
         memory = self._memories.get(key)
         uid = memory.uid if memory else error.details.get("uid")
-        metadata = {"namespace": key.namespace, "name": key.name, "uid": uid}
         message = (
             f"Cannot read the response to {error.request}: {error.message}. The operator does not reconcile this "
             f"{self.kind}, and its status is out of date. If one object is too large, make it smaller. "
             "If a list is too large, delete the objects in it that are no longer needed."
         )
-        involved = {"apiVersion": API_VERSION, "kind": self.kind, "metadata": metadata}
-        self._events.emit(involved, "Warning", INPUT_TOO_LARGE, message)
+        self._events.emit(_reference(key, uid), "Warning", INPUT_TOO_LARGE, message)
         # An object without a `Memory` may belong to another shard, so its status must not be written.
-        if memory is not None and self.live_conditions:
-            try:
-                await self._mark_unknown(memory, message)
-            except KubeError as write_error:
-                log.warning("status.update_failed", error=str(write_error))
+        if memory is not None:
+            await self._mark_stale(memory, INPUT_TOO_LARGE, message)
+
+    async def _report_failure(self, memory: MemoryT, cause: str, *, is_request: bool = False) -> None:
+        """Report a failed reconcile in an event and, if its retry fails too, in the status."""
+        now = self._clock.monotonic()
+        is_retry = memory.failing_since is not None
+        if not is_retry:
+            memory.failing_since = self._clock.now()
+            memory.request_grace_ends_at = now + REQUEST_FAILURE_GRACE_SECONDS
+        if is_request and now < memory.request_grace_ends_at:
+            return
+        message = (
+            f"The operator cannot reconcile this {self.kind}, and keeps trying. {cause} "
+            "Check the operator's log for reconcile.failed."
+        )
+        self._events.emit(_reference(memory.key, memory.uid), "Warning", RECONCILE_FAILED, message)
+        if is_retry and not memory.is_status_current and now >= memory.next_failure_status_at:
+            await self._mark_stale(memory, RECONCILE_FAILED, message)
 
     def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
         return self.live_conditions
 
-    async def _mark_unknown(self, memory: MemoryT, message: str) -> None:
+    def _keeps_phase(self, raw: Manifest) -> bool:
+        """Whether the phase must not become `unknown_phase`."""
+        return False
+
+    async def _mark_stale(self, memory: MemoryT, reason: str, message: str) -> None:
+        try:
+            await self._patch_stale_status(memory, reason, message)
+        except KubeError as error:
+            log.warning("status.update_failed", error=str(error))
+
+    async def _patch_stale_status(self, memory: MemoryT, reason: str, message: str) -> None:
         """Patch only the phase, the message and the conditions. Other status fields are records that must survive."""
         key, resource = memory.key, OWN_KINDS[self.kind]
-        memory.too_large_since = memory.too_large_since or self._clock.now()
+        memory.failing_since = memory.failing_since or self._clock.now()
+        phase = self.unknown_phase
         try:
             raw = await self._kube.get(resource, key.namespace, key.name)
             if raw is None or ShardAssignment.of(raw).shard != self._shard:
                 return
+            if self._keeps_phase(raw):
+                phase = None
         except TooLarge as error:
+            if self.final_phases:
+                return  # The patch would replace conditions that record an outcome.
             raw = {"metadata": error.details, "spec": {"clusterRef": memory.cluster_ref}}
-        if raw["metadata"].get("uid") != memory.uid:
-            return
-        marked = mark_too_large(raw, self._conditions_to_mark(raw), message, memory.too_large_since)
-        fields = {"phase": self.unknown_phase, "message": message, "conditions": marked}
         stored = raw.get("status") or {}
-        self._on_object(key, {**raw, "status": stored | fields})
-        if stored | fields != stored:
-            patch = {"metadata": {"resourceVersion": raw["metadata"]["resourceVersion"]}, "status": fields}
-            with suppress(TooLarge):  # The write has taken effect.
-                await self._kube.patch(resource, key.namespace, key.name, patch, subresource="status")
+        if raw["metadata"].get("uid") != memory.uid or stored.get("phase") in self.final_phases:
+            return
+        fields = mark_stale(raw, self._conditions_to_mark(raw), reason, message, memory.failing_since)
+        if phase:
+            fields["phase"] = phase
+        try:
+            if stored | fields != stored:
+                patch = {"metadata": {"resourceVersion": raw["metadata"]["resourceVersion"]}, "status": fields}
+                with suppress(TooLarge):  # The write has taken effect.
+                    await self._kube.patch(resource, key.namespace, key.name, patch, subresource="status")
+                memory.next_failure_status_at = self._clock.monotonic() + FAILURE_STATUS_INTERVAL_SECONDS
+        finally:
+            self._on_object(key, {**raw, "status": stored | fields})
 
-    def _report_unparsable(self, raw: Manifest, error: ValidationError) -> None:
-        """Report an unparsable field of this or a related object. Use an event, as a status write could erase it."""
-        if error.title not in OWN_KINDS:
-            return  # The operator built an invalid model. The dispatcher logs this bug.
+
+def _reference(key: Key, uid: str | None) -> Manifest:
+    metadata = {"namespace": key.namespace, "name": key.name, "uid": uid}
+    return {"apiVersion": API_VERSION, "kind": key.kind, "metadata": metadata}
+
+
+def _describe_error(error: Exception) -> str:
+    """Describe an error to the object's readers. Its text is omitted, because it can quote a Secret."""
+    if isinstance(error, KubeError):
+        return f"The request {error.request} failed: {error.status or 'no response,'} {error.reason}."
+    if isinstance(error, ValidationError) and error.title in OWN_KINDS:
         path = ".".join(str(part) for part in error.errors()[0]["loc"])
-        message = (
-            f"Cannot read {path} of an {error.title}. The operator does not reconcile this {self.kind}, and its "
-            "status is out of date. If a newer operator version wrote the field, upgrade the operator."
-        )
-        self._events.emit(raw, "Warning", "RecordUnreadable", message)
+        return f"Cannot read {path} of an {error.title}. If a newer operator version wrote it, upgrade the operator."
+    return f"An unexpected {type(error).__name__} occurred."

@@ -17,7 +17,7 @@ from prometheus_client.registry import Collector
 from etcd_operator.api.units import Duration
 from etcd_operator.core.apiserver.reasons import Reason as BindingReason
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.kube.conditions import INPUT_TOO_LARGE
+from etcd_operator.core.kube.conditions import STALE_REASONS
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.runtime.controller import Key
 
@@ -200,7 +200,8 @@ def _object_samples(key: Key, manifest: Manifest) -> Iterator[Sample]:
             yield from _migration_samples((key.namespace, manifest["spec"]["clusterRef"]["name"], key.name), status)
         case "ApiServerBinding":
             # A binding from a namespace that the cluster does not allow must not add series or alerts to the cluster.
-            is_refused = _find_condition(status, "Ready").get("reason") == BindingReason.NAMESPACE_NOT_ALLOWED
+            reasons = {condition["reason"] for condition in status.get("conditions", ())}
+            is_refused = BindingReason.NAMESPACE_NOT_ALLOWED in reasons
             cluster = (key.namespace, "") if is_refused else cluster_of_binding(manifest)
             labels = (*cluster, key.namespace, key.name)
             yield from _condition_samples(BINDING_CONDITION, labels, status)
@@ -236,7 +237,8 @@ def _backup_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sampl
 def _schedule_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:
     if up_to_date := _find_condition(status, "UpToDate"):
         # A stopped schedule counts as too old, because no reconcile would notice the last backup aging.
-        is_stopped = up_to_date["reason"] in (ScheduleReason.INVALID_SPEC, INPUT_TOO_LARGE)
+        is_stale = _find_condition(status, "Ready").get("reason") in STALE_REASONS
+        is_stopped = is_stale or up_to_date["reason"] == ScheduleReason.INVALID_SPEC
         is_too_old = up_to_date["status"] == "False" or is_stopped
         yield Sample(BACKUP_TOO_OLD, labels, is_too_old)
         yield Sample(RETENTION_PAUSED, labels, bool(status.get("heldBackups")))

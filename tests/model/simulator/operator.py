@@ -51,6 +51,10 @@ class Crashed(BaseException):
     """The operator was killed. This is a BaseException so that the operator's error handling does not catch it."""
 
 
+class InjectedBugError(Exception):
+    """An exception that no controller expects."""
+
+
 def _unavailable() -> Unavailable:
     return Unavailable(status=500, reason="InternalError", message="injected")
 
@@ -70,6 +74,8 @@ class StoreKube:
         self.writes: list[str] = []
         #: Called when a write has been added to `writes`, before it takes effect.
         self.before_write: Callable[[], object] = lambda: None
+        #: Called before each read, with the kind.
+        self.before_read: Callable[[str], object] = lambda kind: None
         self.reads = 0
         self.cache = WatchCache(cast(Kube, self))
         self._dead = False
@@ -83,6 +89,7 @@ class StoreKube:
 
     async def get(self, resource: Resource, namespace: str | None, name: str) -> Manifest | None:
         self.check()
+        self.before_read(resource.kind)
         self.reads += 1
         raw = _copy(self._store.get(resource.kind, name))
         if raw and namespace and raw["metadata"].get("namespace", namespace) != namespace:
@@ -104,6 +111,7 @@ class StoreKube:
         omitted_namespaces: set[str] | None = None,
     ) -> list[Manifest]:
         self.check()
+        self.before_read(resource.kind)
         self.reads += 1
         if resource.kind in self._store.unserved_kinds:
             raise NotFound(status=404, reason="NotFound", message="the server could not find the requested resource")
@@ -146,7 +154,9 @@ class StoreKube:
     async def apply_status(self, manifest: Manifest) -> Manifest:
         return self._write_object("apply status", lambda: self._store.apply(manifest, status=True))
 
-    async def patch(self, resource: Resource, namespace: str | None, name: str, patch: Manifest) -> Manifest:
+    async def patch(
+        self, resource: Resource, namespace: str | None, name: str, patch: Manifest, *, subresource: str | None = None
+    ) -> Manifest:
         return self._write_object(f"patch {resource.kind}", lambda: self._store.patch(resource.kind, name, patch))
 
     async def delete(
@@ -242,6 +252,8 @@ class Operator:
         self.recorder_report: Callable[[str], RecorderReport | None] = lambda address: None
         #: How far the wall clock of the operator's node is ahead of all other clocks. It can change at any time.
         self.clock_offset = timedelta()
+        #: The controllers of these kinds raise an exception whenever they read another kind from the API server.
+        self.buggy_kinds: set[str] = set()
         self._id_count = 0
         self._observed_version = -1
         # A sweep forks the process. Unlike the default selector, this one has no state in the kernel.
@@ -261,6 +273,7 @@ class Operator:
     def restart(self) -> None:
         """Start a new process with no in-memory state."""
         self.kube = StoreKube(self._store, self._meanwhile)
+        self.kube.before_read = self._inject_bug
         self.watches = Watches(self._store, self.kube.cache)
         local_clock = Clock(now=lambda: self._clock() + self.clock_offset, monotonic=lambda: self._clock().timestamp())
         self.context = make_context(
@@ -321,7 +334,7 @@ class Operator:
             self.has_failed = False
         except Crashed:
             self.restart()
-        except (KubeError, EtcdError, NameConflictError):
+        except (KubeError, EtcdError, NameConflictError, InjectedBugError):
             self._observed_version = -1
         if kube.writes:
             # Otherwise, a new object that is deleted before the next reconcile would have no deletion event.
@@ -336,6 +349,10 @@ class Operator:
     def dependents(self, kind: str, name: str) -> list[Key]:
         """Return the EtcdClusters to reconcile when this object changes."""
         return list(self.controller.dependents(Key(kind, "ns", name)))
+
+    def _inject_bug(self, read_kind: str) -> None:
+        if self.key.kind in self.buggy_kinds and read_kind != self.key.kind:
+            raise InjectedBugError
 
     def _emit(self, involved: Manifest, type_: str, reason: str, message: str) -> None:
         self.events.append(f"{type_} {reason}: {message}")

@@ -47,6 +47,7 @@ class EtcdBackupController(BaseController[BackupMemory]):
 
     kind = "EtcdBackup"
     memory_type = BackupMemory
+    final_phases = ("Completed", "Failed")
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

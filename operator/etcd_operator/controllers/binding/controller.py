@@ -40,6 +40,7 @@ from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import BINDING_FINALIZER, Manifest
+from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Step, update_metadata
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, RejectedError, Result
@@ -86,7 +87,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     kind = "ApiServerBinding"
     memory_type = BindingMemory
-    live_conditions = ("Ready", "Bound")
+    live_conditions = ("Bound",)
+    unknown_phase = "Degraded"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -173,7 +175,9 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         await self._control_planes.forget(memory.key.namespace, memory.key.name)
 
     def _conditions_to_mark(self, raw: Manifest) -> tuple[str, ...]:
-        return (*self.live_conditions, "ReadyForCutover") if has_migration(raw) else self.live_conditions
+        # A patch must not add a temporary condition, because a server-side apply could not remove it.
+        is_reported = bool(KubeObject(raw).condition("ReadyForCutover").status)
+        return (*self.live_conditions, "ReadyForCutover") if is_reported else self.live_conditions
 
     async def _observe(self, memory: BindingMemory, raw: Manifest, *, refresh: bool) -> Observation:
         """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""

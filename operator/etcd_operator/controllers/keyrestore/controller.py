@@ -20,6 +20,7 @@ class EtcdKeyRestoreController(BaseController[Memory]):
 
     kind = "EtcdKeyRestore"
     memory_type = Memory
+    final_phases = ("Completed", "Failed")
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         restore = EtcdKeyRestore.model_validate(raw)

@@ -46,6 +46,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
 
     kind = "EtcdMigration"
     memory_type = MigrationMemory
+    final_phases = ("Completed", "Aborted")
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -58,7 +59,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         """Skip a migration that has ended and has nothing left to clean up."""
         migration = EtcdMigration.model_validate(raw)
         metadata, status = migration.metadata, migration.status
-        has_ended = status.phase in ("Completed", "Aborted") and status.observed_generation == metadata.generation
+        has_ended = status.phase in self.final_phases and status.observed_generation == metadata.generation
         if not has_ended or MIGRATION_FINALIZER in metadata.finalizers:
             return None
         if await self._cache.list(PODS, metadata.namespace, labels={MIGRATION_LABEL: metadata.name}):
@@ -120,7 +121,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
             return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)
         if delay is not None:
             return Result(requeue_after=delay)
-        if not has_errors and (memory.terminating or status.phase in ("Completed", "Aborted")):
+        if not has_errors and (memory.terminating or status.phase in self.final_phases):
             return Result()
         return self._retry_blocked(memory, PREFLIGHT_POLL_SECONDS)
 

@@ -3,7 +3,7 @@
 The controller requests a restore by writing an annotation on the EtcdCluster, and withdraws the request by removing it.
 """
 
-from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.controllers.restore.execute import RestoreExecutor
 from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan.rules import plan_restore
@@ -20,6 +20,7 @@ class EtcdRestoreController(BaseController[Memory]):
 
     kind = "EtcdRestore"
     memory_type = Memory
+    final_phases = FINISHED_RESTORE_PHASES
 
     async def finalize(self, memory: Memory, raw: Manifest) -> Result:
         return await self.sync(memory, raw)  # A deleted restore needs the same cleanup as a finished one.

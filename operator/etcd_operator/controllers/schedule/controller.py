@@ -65,7 +65,8 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
 
     kind = "EtcdBackupSchedule"
     memory_type = ScheduleMemory
-    live_conditions = ("Ready", "UpToDate", "Degraded")
+    live_conditions = ("UpToDate", "Degraded")
+    unknown_phase = "Degraded"
 
     def __init__(self, context: Context, fetch: ReportFetcher = fetch_report) -> None:
         super().__init__(context)

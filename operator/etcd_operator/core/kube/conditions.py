@@ -12,6 +12,11 @@ Status = Literal["True", "False", "Unknown"]
 
 #: The reason of the event and the conditions of a resource whose reconcile needs an oversized object or list.
 INPUT_TOO_LARGE = "InputTooLarge"
+#: The same for a resource whose reconcile fails in any other way that its controller does not handle.
+RECONCILE_FAILED = "ReconcileFailed"
+#: The reasons which say that the rest of the status is out of date.
+STALE_REASONS = (INPUT_TOO_LARGE, RECONCILE_FAILED)
+_LAST_STATUS = " Last status: "
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,13 +68,34 @@ def conditions(
     )
 
 
-def mark_too_large(raw: Manifest, types: Iterable[str], message: str, at: datetime) -> list[Manifest]:
-    """Return the serialized conditions of an object, with those of the given types set to Unknown."""
-    stored = {entry["type"]: entry for entry in (raw.get("status") or {}).get("conditions") or ()}
-    states = [ConditionState(type_, "Unknown", INPUT_TOO_LARGE, message) for type_ in types]
+def mark_stale(raw: Manifest, types: Iterable[str], reason: str, message: str, at: datetime) -> Manifest:
+    """Return the serialized message and conditions of an object that the operator cannot reconcile.
+
+    Ready becomes Unknown. So do the other `types`, unless they report a problem, which alerts and other controllers
+    must still see. The message of an object that was not ready is quoted, because it can have essential advice.
+    """
+    status = raw.get("status") or {}
+    stored = {entry["type"]: entry for entry in status.get("conditions") or ()}
+    last_message = status.get("message", "")
+    ready = stored.get("Ready", {})
+    if ready.get("reason") in STALE_REASONS:
+        last_message = last_message.partition(_LAST_STATUS)[2]
+    quote = _LAST_STATUS + last_message if last_message and ready.get("status") != "True" else ""
+    states = [ConditionState("Ready", "Unknown", reason, message + quote)]
+    states += [
+        ConditionState(type_, "Unknown", reason, message)
+        for type_ in types
+        if type_ not in stored or not _reports_problem(stored[type_])
+    ]
     before = map(Condition.model_validate, stored.values())
     marked = conditions(states, before, generation=raw["metadata"].get("generation", 0), at=at)
-    return list((stored | {condition.type: as_json(condition) for condition in marked}).values())
+    merged = stored | {condition.type: as_json(condition) for condition in marked}
+    return {"message": merged["Ready"]["message"], "conditions": list(merged.values())}
+
+
+def _reports_problem(condition: Manifest) -> bool:
+    healthy_status = "False" if condition["type"] == "Degraded" else "True"
+    return condition["status"] != healthy_status and condition["reason"] not in STALE_REASONS
 
 
 def find_condition(entries: Iterable[Condition], type_: str) -> Condition | None:

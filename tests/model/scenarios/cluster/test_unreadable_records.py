@@ -150,12 +150,14 @@ def test_no_cluster_starts_on_claims_with_unreadable_records(world: World, key: 
     assert_reported(world, FIRST_CLAIM, key)
 
 
-def test_unreadable_status_is_preserved_and_reported_in_an_event(world: World) -> None:
+def test_unreadable_status_is_preserved_and_reported(world: World) -> None:
     world.edit("EtcdCluster", "a", {"status": {"restore": {"id": "one", "phase": "Unheard"}}})
-    with pytest.raises(ValidationError):
-        world.reconcile()
+    for _ in range(2):
+        with pytest.raises(ValidationError):
+            world.reconcile()
     assert world.restore["phase"] == "Unheard"
-    assert world.operator.events[-1].startswith("Warning RecordUnreadable: Cannot read status.restore.")
+    assert "Cannot read status.restore." in world.operator.events[-1]
+    assert condition(world, "Ready")["reason"] == "ReconcileFailed"
 
 
 def test_empty_cluster_starts_on_claims_without_records_only_on_request(world: World) -> None:

@@ -82,6 +82,7 @@ class Faults:
         world.is_operator_down = False
         world.operator.clock_offset = timedelta()
         world.queue.faults.clear()
+        world.operator.buggy_kinds.clear()
         if world.operator.watches.is_faulty:
             world.operator.watches.recover()
             world.queue.resync()

@@ -27,6 +27,11 @@ def _fail_writes(scene: Scene) -> None:
     scene.world.queue.faults = {scene.random.randint(1, 12): scene.random.choice(get_args(Fault)) for _ in range(3)}
 
 
+def _break_controllers(scene: Scene) -> None:
+    operator = scene.world.operator
+    operator.buggy_kinds = set(scene.random.sample(list(operator.controllers), 3))
+
+
 def _break_watch(scene: Scene) -> None:
     watches = scene.world.operator.watches
     fault = scene.random.choice([watches.lagging.add, watches.lose_events, watches.fail])
@@ -176,6 +181,7 @@ MISHAPS: dict[str, Action] = {
         scene.random.choice(_CLOCK_OFFSETS)
     ),
     "writes fail or crash the operator": _fail_writes,
+    "controllers raise exceptions": _break_controllers,
     "a watch lags or fails": _break_watch,
     "a member hangs": lambda scene: scene.world.faults.hang_members([scene.any_member()]),
     "a member loads its data slowly": lambda scene: scene.world.etcd.load_slowly(

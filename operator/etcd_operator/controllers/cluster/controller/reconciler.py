@@ -56,6 +56,7 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
+from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.rejections import FailedWrites
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, Result
 from etcd_operator.runtime.executor import Failure
@@ -140,7 +141,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     kind = "EtcdCluster"
     memory_type = ClusterMemory
     # UpToDate is omitted so that it never becomes Unknown. A failed rollout must keep blocking other clusters.
-    live_conditions = ("Ready", "Available", "Progressing", "Degraded")
+    live_conditions = ("Available", "Degraded")
     unknown_phase = "Unknown"
 
     def __init__(self, context: Context) -> None:
@@ -225,6 +226,12 @@ class EtcdClusterController(BaseController[ClusterMemory]):
     async def release(self, memory: ClusterMemory) -> None:
         self._observer.forget(memory.key.namespace, memory.key.name)
         self._fleet.forget(memory.key.namespace, memory.key.name)
+
+    def _keeps_phase(self, raw: Manifest) -> bool:
+        """A missing phase identifies a recreated cluster, and other controllers wait for outages and restores."""
+        cluster = KubeObject(raw)
+        phase = cluster.status.get("phase")
+        return phase in (None, "Restoring", "Recovering") or cluster.condition("Available").status == "False"
 
     async def _sync_live(self, memory: ClusterMemory, raw: Manifest, recent: Responses | None = None) -> Result:
         """Read the cluster's objects from the API server and act on them."""

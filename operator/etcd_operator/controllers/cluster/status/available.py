@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.state.fence import migration_fences, stal
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.proxies import should_route_through_proxy
 from etcd_operator.controllers.cluster.status.reports import Reports
-from etcd_operator.core.kube.conditions import ConditionState, find_condition
+from etcd_operator.core.kube.conditions import STALE_REASONS, ConditionState, find_condition
 from etcd_operator.core.problem import sentences
 
 #: How long members may take to start before the status reports a failure, unless they are loading data.
@@ -46,8 +46,11 @@ _REASONS_BEFORE_CLIENTS = {
 
 def has_had_clients(state: ClusterState) -> bool:
     """Whether the user has been told that clients have access. This only chooses the words of the next report."""
-    available = find_condition(state.observed.cluster.status.conditions, "Available")
-    return available is not None and available.reason not in _REASONS_BEFORE_CLIENTS
+    status = state.observed.cluster.status
+    available = find_condition(status.conditions, "Available")
+    if available is None or (status.phase is None and available.reason in STALE_REASONS):
+        return False
+    return available.reason not in _REASONS_BEFORE_CLIENTS
 
 
 def available_condition(state: ClusterState, reports: Reports) -> ConditionState:
