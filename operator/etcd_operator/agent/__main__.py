@@ -12,6 +12,7 @@ import signal
 import sys
 import traceback
 from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,8 @@ from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 
 #: Default of Container.terminationMessagePath (core/v1).
 TERMINATION_LOG = Path("/dev/termination-log")
+
+_PROCESS_STATUS = Path("/proc/self/status")
 
 
 def _build_parser() -> argparse.ArgumentParser:
@@ -105,7 +108,8 @@ def main(arguments: Sequence[str]) -> int:
     outcome = _run(**options)
     result_path.write_text(outcome.to_json(), encoding="utf-8")
     print(outcome.to_json())
-    print(f"peak memory {_peak_memory_mib()} MiB")
+    with suppress(FileNotFoundError):  # The unit tests also run on systems without /proc.
+        print(f"peak memory {_peak_memory_mib()} MiB")
     return outcome.exit_code if isinstance(outcome, Failed) else 0
 
 
@@ -139,7 +143,7 @@ async def _run_until_sigterm(work: Coroutine[Any, Any, Any]) -> Any:
 
 def _peak_memory_mib() -> int:
     """Return the peak resident memory of this process. getrusage would include the parent's memory."""
-    lines = Path("/proc/self/status").read_text().splitlines()
+    lines = _PROCESS_STATUS.read_text().splitlines()
     return next(int(line.split()[1]) >> 10 for line in lines if line.startswith("VmHWM:"))
 
 

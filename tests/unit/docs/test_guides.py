@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import get_args
@@ -40,6 +41,7 @@ def test_troubleshooting_page_has_exactly_one_entry_per_reason(page: str) -> Non
     assert sorted(entries) == sorted(REASONS_BY_PAGE[page])
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a node, and need GNU sed and install")
 def test_manual_kubeadm_recovery_matches_binding_configuration(tmp_path: Path) -> None:
     page = (CONTENT / "how-to" / "recover-kubeadm.md").read_text()
     steps = [block for block in code_blocks(page, "sh") if KUBERNETES_DIR in block]

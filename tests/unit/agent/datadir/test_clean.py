@@ -29,6 +29,11 @@ def test_only_named_directories_are_deleted(volume: Path, capsys: pytest.Capture
     assert "deleted_bytes" in capsys.readouterr().out
 
 
+def test_program_succeeds_without_proc(volume: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcd_operator.agent.__main__._PROCESS_STATUS", volume / "absent")
+    assert main(["clean", "--result=/dev/null", str(volume), "i1"]) == 0
+
+
 def test_missing_directory_counts_as_deleted(volume: Path) -> None:
     assert clean(volume, ["i1", "gone"])["deleted_bytes"] >= 100
     assert clean(volume, ["i1"]) == {"deleted_bytes": 0}

@@ -3,6 +3,7 @@
 import fcntl
 import json
 import struct
+import sys
 from collections.abc import Callable, Sequence
 from itertools import product
 from pathlib import Path
@@ -175,6 +176,7 @@ def test_interrupted_commit_is_completed(tmp_path: Path, filled: int) -> None:
         assert newest.read_bytes().rstrip(b"\0") == after.rstrip(b"\0")
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="takes the lock that etcd takes on Linux")
 def test_locked_data_is_not_modified(tmp_path: Path) -> None:
     newest = write(tmp_path, [entry(1), entry(2)])
     before, database = newest.read_bytes(), tmp_path / "member/snap/db"

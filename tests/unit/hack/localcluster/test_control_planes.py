@@ -160,7 +160,7 @@ def test_stopped_balancer_is_reported() -> None:
     assert balancer.find_problems(balancer.Balancer(cluster=HA), set()) == ["ha-balancer is not running"]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="needs Linux, and a Python with pidfd support")
 def test_process_is_running_only_if_it_matches_record(tmp_path: Path) -> None:
     record = tmp_path / "process.json"
     assert processes.read_running_pid(record, "it") is None
