@@ -277,6 +277,7 @@ class Watcher:
 
             def __init__(self, *args: Any, **options: Any) -> None:
                 options["ssl"] = connection.rest.ssl_context
+                options["server_hostname"] = connection.rest.configuration.tls_server_name or None
                 super().__init__(*args, **options)
 
         session = aiohttp.ClientSession(

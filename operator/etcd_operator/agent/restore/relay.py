@@ -27,6 +27,7 @@ from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import READ_CHUNK_BYTES, Readable
 from etcd_operator.clients.http import read_body
+from etcd_operator.clients.tls import accept_cas_like_go
 from etcd_operator.core.budget import BudgetError
 from etcd_operator.core.etcd.model import bracket_ipv6
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
@@ -61,8 +62,7 @@ class Relay:
         context = ssl.create_default_context(purpose, cafile=folder / "ca.crt")
         context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
         context.verify_mode = ssl.CERT_REQUIRED
-        # Python 3.13 validates a CA more strictly than etcd does, and the user may have provided the CA.
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        accept_cas_like_go(context)
         return context
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:

@@ -57,6 +57,8 @@ PAGE_SIZE = 500
 UNTRUSTED_BUDGET = Budget(max_bytes=512 * KIB, max_values=20_000)
 MAX_UNTRUSTED_ITEMS = 100
 MAX_UNTRUSTED_PAGES = 20
+#: OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED. It checks the issuer and the name first.
+_VALIDITY_PERIOD_ERRORS = (9, 10)
 #: No object has this resourceVersion. An apply with it creates the object, and raises `Conflict` if it exists.
 ABSENT_VERSION = "1"
 #: Limit for a response of the host cluster. A larger page of a list is requested again with fewer objects.
@@ -497,6 +499,8 @@ class Kube:
             raise TooLarge(f"the response {error}", request=request) from None
         except _UnexpectedTypeError as error:
             raise _bad_response_error(request, str(error)) from None
+        except aiohttp.ClientConnectorCertificateError as error:
+            raise _certificate_error(request, error) from error
         except (aiohttp.ClientError, OSError, ValueError, RuntimeError) as error:
             # OSError includes TimeoutError. ValueError means a truncated response. RuntimeError means that another
             # caller closed the session by reloading the credentials.
@@ -513,6 +517,14 @@ class Kube:
         if self._connection.untrusted and not isinstance(error, aiohttp.ClientConnectorError | ssl.SSLError):
             return type(error).__name__
         return str(error) or type(error).__name__
+
+
+def _certificate_error(request: str, error: aiohttp.ClientConnectorCertificateError) -> Unavailable:
+    cause = error.certificate_error
+    assert isinstance(cause, ssl.SSLCertVerificationError)
+    reason = "CertificateNotCurrent" if cause.verify_code in _VALIDITY_PERIOD_ERRORS else "ConnectionFailed"
+    message = f"cannot verify the certificate of {error.host}, port {error.port}: {cause.verify_message.rstrip('.')}"
+    return Unavailable(status=0, reason=reason, message=message, request=request)
 
 
 async def _retry_if_gone(read_pages: Callable[[], Awaitable[T]]) -> T:

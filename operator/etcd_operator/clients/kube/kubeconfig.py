@@ -62,7 +62,8 @@ def load_kubeconfig(text: bytes, may_connect: AddressFilter) -> tuple[Configurat
     config = Configuration(host=_get_string(cluster, "server").rstrip("/"))
     config.connection_pool_maxsize = _MAX_CONNECTIONS
     config.tls_server_name = _get_string(cluster, "tls-server-name") if cluster.get("tls-server-name") else None
-    config.ca_cert_data = _get_base64(cluster, "certificate-authority-data").decode(errors="replace")
+    # ssl accepts only ASCII, even in the comments of a bundle.
+    config.ca_cert_data = _get_base64(cluster, "certificate-authority-data").decode("ascii", "backslashreplace")
     if "token" in user:
         config.api_key = {"BearerToken": _get_string(user, "token")}
         config.api_key_prefix = {"BearerToken": "Bearer"}

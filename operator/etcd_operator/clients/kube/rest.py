@@ -9,6 +9,8 @@ from typing import Any
 import aiohttp
 from kubernetes.aio.client.rest import RESTClientObject, RESTResponse
 
+from etcd_operator.clients.tls import accept_cas_like_go
+
 #: Returns whether the operator may connect to an IP address.
 AddressFilter = Callable[[str], bool]
 
@@ -17,6 +19,10 @@ class RestClient(RESTClientObject):  # type: ignore[misc]
     """HTTP client for the API server of the cluster in which the operator runs."""
 
     pool_manager: aiohttp.ClientSession | None
+
+    def __init__(self, configuration: Any) -> None:
+        super().__init__(configuration)
+        accept_cas_like_go(self.ssl_context)
 
     async def request(
         self,

@@ -217,12 +217,18 @@ async def _with_heartbeat(kube: Kube, node: ControlPlaneNode) -> ControlPlaneNod
 
 
 def _cause(error: KubeError) -> str:
-    """Describe all connection errors alike. The details would let a tenant scan the operator's network."""
+    """Describe connection errors alike. The details would let a tenant scan the operator's network.
+
+    A certificate's dates are the exception. They fail only if the tenant already knows the server's CA and name.
+    """
+    if error.reason == "CertificateNotCurrent":
+        return f"The operator {error.message}. Renew the certificate or its CA, or correct the clocks."
     if error.reason not in ("Timeout", "ConnectionFailed"):
         return f"The request failed ({error})."
     return (
-        "Check that the server is running, that its certificate matches certificate-authority-data, and that the"
-        " operator's chart value bindings.kubeconfigNetworks allows its address. The operator's log has the error."
+        "Check that the server is running, that its certificate matches certificate-authority-data and the host in"
+        " server or tls-server-name, and that the operator's chart value bindings.kubeconfigNetworks allows its"
+        " address. The operator's log has the error."
     )
 
 
