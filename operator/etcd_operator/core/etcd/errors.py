@@ -4,6 +4,7 @@ etcd's own messages are matched first (api/v3rpc/rpctypes/error.go, the same in 
 errors. Only `refused` proves that nothing listens at an address. A timeout proves nothing.
 """
 
+import re
 from enum import StrEnum, auto
 
 
@@ -75,6 +76,26 @@ SERVER_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
 _SERVER_DEADLINE_PATTERN = "RST_STREAM with error code 8"
 _DNS_ERROR_PATTERNS = ("DNS resolution failed", "Domain name not found")
 
+#: gRPC reports this as UNAUTHENTICATED, without sending the request, if an IP address is only in the common name.
+_CALL_HOST_PATTERN = "call host does not match SSL server name"
+_UNKNOWN_CA = "the member's certificate is not signed by the expected CA"
+_NAME_MISMATCH = "the member's certificate does not match its host name"
+#: Messages by substring of gRPC's text, as observed with grpcio 1.85.
+_TLS_MESSAGES = {
+    "certificate has expired": "the member's certificate or its CA has expired",
+    "certificate is not yet valid": "the member's certificate or its CA is not yet valid",
+    "unable to get local issuer": _UNKNOWN_CA,
+    "self signed certificate": _UNKNOWN_CA,
+    "certificate signature failure": _UNKNOWN_CA,
+    "Hostname Verification": _NAME_MISMATCH,
+    _CALL_HOST_PATTERN: _NAME_MISMATCH,
+    "TSI_DATA_CORRUPTED": "the member rejected the client certificate",
+    "WRONG_VERSION_NUMBER": "the member does not use TLS on this port",
+    "HANDSHAKE_FAILURE": "the member requires a client certificate, or has an unsupported key type or cipher suite",
+    "Failed to create security handshaker": "the CA, the client certificate or its key cannot be read",
+}
+_VERIFICATION_FAILURE = re.compile(r"CERTIFICATE_VERIFY_FAILED: ([^:]+)")
+
 #: Substrings of connection errors from gRPC core.
 CONNECTION_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("Connection refused", ErrorKind.REFUSED),
@@ -82,6 +103,7 @@ CONNECTION_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("TSI_", ErrorKind.TLS),  # includes a rejected client certificate, which TLS 1.3 reports after the handshake
     ("Hostname Verification Check failed", ErrorKind.TLS),
     ("SSL_ERROR", ErrorKind.TLS),
+    ("Failed to create security handshaker", ErrorKind.TLS),
     ("No route to host", ErrorKind.UNREACHABLE),
     ("Network is unreachable", ErrorKind.UNREACHABLE),
     ("Host is unreachable", ErrorKind.UNREACHABLE),
@@ -182,7 +204,7 @@ def _classify(code: str, detail: str) -> ErrorKind:
     if code == "DEADLINE_EXCEEDED" or _SERVER_DEADLINE_PATTERN in detail:
         return ErrorKind.TIMEOUT
     if code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
-        return ErrorKind.AUTH
+        return ErrorKind.TLS if _CALL_HOST_PATTERN in detail else ErrorKind.AUTH
     if code in ("UNAVAILABLE", "INTERNAL", "UNKNOWN"):
         for text, kind in CONNECTION_ERROR_PATTERNS:
             if text in detail:
@@ -191,14 +213,9 @@ def _classify(code: str, detail: str) -> ErrorKind:
 
 
 def _describe_tls_error(detail: str) -> str:
-    """Explain a TLS failure from gRPC's text, as observed with grpcio 1.85."""
-    untrusted_server = "the member's certificate has expired or is not signed by the expected CA"
-    name_mismatch = "the member's certificate does not match its host name"
-    rejected_client = "the member rejected the client certificate"
-    reasons = (
-        ("CERTIFICATE_VERIFY_FAILED", untrusted_server),
-        ("Hostname Verification", name_mismatch),
-        ("TSI_DATA_CORRUPTED", rejected_client),
-        ("WRONG_VERSION_NUMBER", "the member does not use TLS on this port"),
-    )
-    return next((message for text, message in reasons if text in detail), MESSAGES_BY_KIND[ErrorKind.TLS])
+    for text, message in _TLS_MESSAGES.items():
+        if text in detail:
+            return message
+    if cause := _VERIFICATION_FAILURE.search(detail):
+        return f"the member's certificate is invalid ({cause[1]})"
+    return MESSAGES_BY_KIND[ErrorKind.TLS]

@@ -36,7 +36,7 @@ CONNECTING = "failed to connect to all addresses; last error: "
             f"{CONNECTING}UNKNOWN: ipv4:127.0.0.1:2: Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: "
             "error:1000007d:SSL routines:OPENSSL_internal:CERTIFICATE_VERIFY_FAILED: unable to get local issuer",
             ErrorKind.TLS,
-            "the member's certificate has expired or is not signed by the expected CA",
+            "the member's certificate is not signed by the expected CA",
         ),
         (
             "UNAVAILABLE",
