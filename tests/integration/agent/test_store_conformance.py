@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import subprocess
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -13,14 +14,17 @@ from uuid import uuid4
 import pytest
 from aiohttp import web
 
+from devtools.project import ROOT
 from devtools.s3_server import S3_ACCESS_KEY, S3_SECRET_KEY, S3Server
 from etcd_operator.agent.backup.catalog import find_latest, read_catalog, verify_backup
 from etcd_operator.agent.backup.check import check
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.store.backends import open_store
-from etcd_operator.agent.store.bucket import UPLOAD_PART_BYTES
+from etcd_operator.agent.store.bucket import _RETRY_CONFIG, UPLOAD_PART_BYTES
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.settings import BucketSettings
+from etcd_operator.agent.store.versions import open_versions
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.continuous.segments import segment_folder
@@ -29,6 +33,8 @@ from integration import azurite
 from integration.etcd_processes import free_ports
 from integration.seaweedfs import run_seaweedfs, s3_client
 from integration.store_front import Front, Request, as_gcs, refusal, run_front, run_tunnel_proxy
+from support.certificates import ACCEPTED, CASES
+from support.docs import code_blocks
 from support.stored_backups import save_backup
 
 pytestmark = pytest.mark.slow
@@ -423,6 +429,103 @@ async def test_tls_is_tunneled_through_the_proxy(connect: Connect, seaweedfs: st
         with pytest.raises(StoreError, match=r"failed \(UnknownIssuer\).* Name that CA in caRef"):
             await connect({"s3": spec}).get("a.json")
     assert versions_in(seaweedfs, bucket) == (0, 0)
+
+
+async def save_and_remove_over_tls(connect: Connect, seaweedfs: str, certificate: Path) -> None:
+    """Use a bucket with versions, which needs both obstore and botocore."""
+    bucket = versioned_bucket(seaweedfs)
+    async with run_front(seaweedfs, certificate=certificate) as front:
+        store = connect({"s3": {"bucket": bucket, "endpoint": front.url, "caRef": {"name": "ca"}}})
+        await remove(store, "a", backup=(await save_backup(store, "a"))["backup"])
+    assert versions_in(seaweedfs, bucket) == (0, 0)
+
+
+@pytest.mark.parametrize("name", [name for name in ACCEPTED if name != "self-signed CA"])
+async def test_certificate_is_accepted(connect: Connect, seaweedfs: str, tmp_path: Path, name: str) -> None:
+    ACCEPTED[name].write(tmp_path)
+    await save_and_remove_over_tls(connect, seaweedfs, tmp_path)
+
+
+async def test_documented_self_signed_certificate_is_accepted(connect: Connect, seaweedfs: str, tmp_path: Path) -> None:
+    blocks = code_blocks((ROOT / "docs/content/reference/backups.md").read_text(), "sh")
+    (command,) = (block.replace("DNS:s3.example", "IP:127.0.0.1") for block in blocks if "openssl req" in block)
+    await asyncio.to_thread(subprocess.run, ["sh", "-euc", command], cwd=tmp_path, check=True)
+    (tmp_path / "ca.crt").write_bytes((tmp_path / "tls.crt").read_bytes())
+    await save_and_remove_over_tls(connect, seaweedfs, tmp_path)
+
+
+@pytest.mark.parametrize("kind", ["s3", "gcs", "azure", "proxy"])
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("self-signed CA", r"\(CaUsedAsEndEntity\).* is marked as a CA.*CA:FALSE"),
+        ("expired", "has expired"),
+        ("not yet valid", "is not yet valid"),
+        ("wrong name", "not valid for the host name"),
+        ("no alternative name", "subjectAltName"),
+        ("client certificate", "serverAuth"),
+        ("unknown CA", "unknown CA"),
+        ("replaced CA", "unknown CA"),
+        ("unknown self-signed", "unknown CA"),
+    ],
+)
+async def test_rejected_certificate_is_explained(
+    connect: Connect,
+    seaweedfs: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    kind: str,
+    name: str,
+    expected: str,
+) -> None:
+    monkeypatch.setitem(_RETRY_CONFIG, "max_retries", 0)
+    CASES[name].write(tmp_path)
+    async with run_front(seaweedfs, certificate=tmp_path) as front:
+        write_gcs_credentials(tmp_path, front.url)
+        ca = {"caRef": {"name": "ca"}}
+        specs = {
+            "s3": {"s3": {**ca, "bucket": "etcd", "endpoint": front.url}},
+            "gcs": {"gcs": {**ca, "bucket": "etcd", "credentialsRef": {"name": "key"}}},
+            "azure": {"azure": {**ca, "account": azurite.ACCOUNT, "container": "etcd", "endpoint": front.url}},
+            "proxy": {"s3": {**ca, "bucket": "etcd", "endpoint": "https://127.0.0.1:1", "proxyURL": front.url}},
+        }
+        store = connect(specs[kind])
+        for request in (store.list, lambda: store.get("a"), lambda: store.put("a", b""), lambda: store.delete("a")):
+            with pytest.raises(StoreError, match=expected):
+                await request()
+    assert not front.requests
+
+
+@pytest.mark.usefixtures("connect")
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("expired", "has expired"),
+        ("wrong name", "doesn't match"),
+        ("replaced CA", "local issuer"),
+        ("unknown self-signed", "self.signed"),
+    ],
+)
+async def test_certificate_is_verified_for_versions(
+    seaweedfs: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, expected: str
+) -> None:
+    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
+    CASES[name].write(tmp_path)
+    config = {"region": "us-east-1", "virtual_hosted_style_request": False}
+    async with run_front(seaweedfs, certificate=tmp_path) as front:
+        settings = BucketSettings(
+            kind="s3", bucket="etcd", prefix="", url="", config=config, endpoint=front.url, ca=str(tmp_path / "ca.crt")
+        )
+        with open_versions(settings) as versions, pytest.raises(StoreError, match=expected):
+            await asyncio.to_thread(versions.current, "a")
+
+
+async def test_port_without_a_certificate_is_explained(
+    connect: Connect, seaweedfs: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(_RETRY_CONFIG, "max_retries", 0)
+    with pytest.raises(StoreError, match=r"failed \(InvalidContentType\)\. The server does not use TLS"):
+        await connect({"s3": {"bucket": "etcd", "endpoint": seaweedfs.replace("http:", "https:")}}).get("a")
 
 
 @pytest.mark.parametrize("template", ["{}\n", "{}\r\n", " {} "])

@@ -17,6 +17,7 @@ from etcd_operator.core.problem import sentences
 
 _NO_CREDENTIALS = "No credentials are set for the store, and the pod has no cloud identity. Configure one of them."
 _CHECK_ROUTE = "Check the endpoint, and proxyURL if the store needs a proxy."
+_UNKNOWN_CA = "The certificate is signed by an unknown CA. Name that CA in caRef."
 #: Advice by substring of the error. The first match wins.
 _ADVICE = {
     "<Code>NoSuchBucket<": "Create the bucket, or correct its name.",
@@ -35,8 +36,21 @@ _ADVICE = {
     "metadata.google.internal": _NO_CREDENTIALS,
     "ProxyAuthRequired": "Set PROXY_CREDENTIALS in the Secret of credentialsRef.",
     "407 Proxy Authentication Required": "Set PROXY_CREDENTIALS in the Secret of credentialsRef.",
-    "UnknownIssuer": "The certificate is signed by an unknown CA. Name that CA in caRef.",
-    "NotValidForName": "The certificate is not valid for the host name. Check the endpoint.",
+    "UnknownIssuer": _UNKNOWN_CA,
+    "BadSignature": _UNKNOWN_CA,  # A trusted CA has the issuer's name, but another key.
+    "NotValidForName": "The certificate is not valid for the host name. Check the endpoint and the subjectAltName.",
+    "ExpiredContext": "The certificate has expired. Renew it, or correct the clock of the pod's node.",
+    "NotValidYet": "The certificate is not yet valid. Check the clocks of its issuer and of the pod's node.",
+    # The TLS library has no option to accept this, other than turning verification off.
+    "CaUsedAsEndEntity": (
+        "The server's certificate is marked as a CA, which is not supported. Reissue it with a subjectAltName and"
+        " basicConstraints=critical,CA:FALSE. If it is self-signed, name it in caRef."
+    ),
+    "UnsupportedCertVersion": "The certificate is not X.509 version 3. Reissue it with a subjectAltName.",
+    "EkuError": "The certificate is not valid for a server. Reissue it with the extended key usage serverAuth.",
+    "InvalidCertificate(": "The certificate is invalid. Reissue it.",
+    "InvalidContentType": "The server does not use TLS on this port. Check the scheme and the port.",
+    "AlertReceived": "The server refused the TLS handshake. Check that it does not require a client certificate.",
     "dns error": _CHECK_ROUTE,
     "Connect": _CHECK_ROUTE,
     "TimedOut": _CHECK_ROUTE,
@@ -53,7 +67,8 @@ _CODE, _MESSAGE = re.compile(r"<Code>([\w.]+)</Code>"), re.compile(r"<Message>([
 _STATUS = re.compile(r"status code: (\d{3})([A-Za-z ]*)")
 #: obstore describes a network error only as "error sending request". Its debug dump has the innermost cause.
 _NETWORK_CAUSE = re.compile(
-    r'(?:message|error): "([^"]+)"|InvalidCertificate\(\s*(\w+)|(TimedOut|ProxyAuthRequired|TunnelUnsuccessful)'
+    r'(?:message|error): "([^"]+)"|(TimedOut|ProxyAuthRequired|TunnelUnsuccessful)'
+    r"|(?:InvalidCertificate|OtherError|InvalidMessage|AlertReceived|PeerIncompatible)\(\s*(\w+)"
 )
 _HOST = re.compile(r"Error performing \w+ (https?://[^/\s]+)")
 #: Codes for a missing object, as opposed to a missing bucket or container.

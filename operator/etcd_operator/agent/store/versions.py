@@ -3,6 +3,8 @@
 In a bucket with versioning, an ordinary deletion only hides an object behind a delete marker, even if it is locked.
 """
 
+import base64
+import re
 import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -24,6 +26,9 @@ from etcd_operator.core.problem import sentences
 
 #: The responses with which a store denies or does not support the deletion of a version.
 _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
+_CERTIFICATE = re.compile(rb"^-----BEGIN CERTIFICATE-----([^-]+)-----END", re.MULTILINE)
+#: What `openssl x509 -addtrust serverAuth` appends to a certificate: SEQUENCE { SEQUENCE { OID serverAuth } } in DER.
+_TRUSTED_FOR_SERVERS = bytes.fromhex("300c300a06082b06010505070301")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -116,7 +121,17 @@ def open_versions(settings: BucketSettings) -> Iterator[Versions]:
 
 def _trusted_certificates(settings: BucketSettings) -> bytes:
     public = ssl.get_default_verify_paths().cafile or get_cert_path(True)
-    return b"\n".join(Path(path).read_bytes() for path in (public, settings.ca) if path)
+    private = _CERTIFICATE.findall(Path(settings.ca).read_bytes()) if settings.ca else []
+    return b"\n".join([Path(public).read_bytes(), *map(_as_trust_anchor, private)])
+
+
+def _as_trust_anchor(encoded: bytes) -> bytes:
+    """Convert a certificate in base64 to a PEM block that OpenSSL trusts even if it is not a root, as obstore does.
+
+    botocore has no option for this. See "Trust Anchors" in openssl-verification-options(1).
+    """
+    content = base64.encodebytes(base64.b64decode(encoded) + _TRUSTED_FOR_SERVERS)
+    return b"-----BEGIN TRUSTED CERTIFICATE-----\n" + content + b"-----END TRUSTED CERTIFICATE-----\n"
 
 
 def _status(error: Exception) -> int | None:
