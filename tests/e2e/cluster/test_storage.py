@@ -148,7 +148,7 @@ def test_members_move_to_smaller_volumes_of_another_class_after_a_typo(etcd: Etc
     before, old = identity(etcd), {claim["spec"]["volumeName"] for claim in etcd.claims().values()}
     with run_writers(etcd) as writers:
         etcd.patch({"spec": {"storage": {"storageClassName": "typo"}}})
-        etcd.wait_condition("VolumeChangeBlocked", "StorageClass typo", timeout=90)
+        etcd.wait_condition("VolumeChangeBlocked", "StorageClass typo", timeout=210)
         assert identity(etcd) == before
 
         etcd.patch({"spec": {"storage": {"storageClassName": expandable, "size": "2Gi"}}})

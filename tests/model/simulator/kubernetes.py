@@ -29,6 +29,8 @@ RUN_BY = "simulator/run-by"
 LIVENESS_TIMEOUT = timedelta(seconds=15)
 #: As the message of a crash, this also becomes its reason.
 OOM_KILLED = "OOMKilled"
+ATTACH_ERROR = "Multi-Attach error for volume"
+_SANDBOX_READY = "PodReadyToStartContainers"
 
 
 @dataclass
@@ -69,6 +71,9 @@ class Controllers:
         self.max_claims: int | None = None
         #: The StorageClasses that provision no volume.
         self.broken_classes: set[str] = set()
+        #: How long a member's volume takes to attach to each new pod, and whether Warning events report that.
+        self.attach_time = timedelta()
+        self.warns_while_attaching = True
         #: The names of the sidecars that crash, in any pod that has them.
         self.crashing_sidecars: set[str] = set()
         #: Runs a helper pod of an EtcdMigration.
@@ -115,6 +120,7 @@ class Controllers:
         """End the faults of the nodes and the scheduler, and lift the quota. Deleted nodes stay deleted."""
         self.nodes.unschedulable.clear()
         self.max_claims = None
+        self.attach_time = timedelta()
         for node in NODE_NAMES:
             if not self.is_up(node):
                 self.recover_node(node)
@@ -328,6 +334,8 @@ class Controllers:
             assert pod["spec"].get("nodeName", node) == node, "its volume is on another node"
             if self.is_up(node):
                 pod["spec"] = {**pod["spec"], "nodeName": node}
+                if not self._attach_volume(pod):
+                    return
                 first = "initContainers" if pod["spec"].get("initContainers") else "containers"
                 running = [{"name": pod["spec"][first][0]["name"], "state": {"running": {}}}]
                 pod["status"] |= {"phase": "Running", f"{first.removesuffix('s')}Statuses": running}
@@ -346,9 +354,24 @@ class Controllers:
             self._mark_unschedulable(pod)
             return None
         pod["spec"] = {**pod["spec"], "nodeName": node}
+        if not self._attach_volume(pod):
+            return None
         container = Container(mounts=mounts, synced_at=self._clock(), refreshed=_refresh_marker(pod))
         self.nodes.containers[pod["metadata"]["uid"]] = container
         return container
+
+    def _attach_volume(self, pod: Manifest) -> bool:
+        """Return whether the volume of a scheduled pod is attached. Only a pod that had to wait gets the condition."""
+        is_attached = Pod(pod).age(self._clock()) >= self.attach_time
+        was_waiting = Pod(pod).condition(_SANDBOX_READY).status == "False"
+        if is_attached == was_waiting:
+            changed_at = timestamp(self._clock())
+            condition = {"type": _SANDBOX_READY, "status": str(is_attached), "lastTransitionTime": changed_at}
+            pod["status"]["conditions"] = [condition]
+            self.store.touch(pod)
+        if not is_attached and self.warns_while_attaching:
+            self._warn(pod, "FailedAttachVolume", ATTACH_ERROR)
+        return is_attached
 
     def _mark_unschedulable(self, pod: Manifest) -> None:
         condition = {"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}
@@ -448,10 +471,8 @@ class Controllers:
         if crashing:
             conditions = [{"type": name, "status": "False"} for name in ("Ready", "ContainersReady")]
         self._report_sidecars(pod, crashing, is_etcd_ready=ready)
-        if "nodeName" not in pod["spec"]:
-            conditions += [
-                condition for condition in pod["status"].get("conditions", []) if condition["type"] == "PodScheduled"
-            ]
+        kept = _SANDBOX_READY if "nodeName" in pod["spec"] else "PodScheduled"
+        conditions += [condition for condition in pod["status"].get("conditions", []) if condition["type"] == kept]
         if pod["status"].get("conditions") != conditions:
             pod["status"]["conditions"] = conditions
             self.store.touch(pod)

@@ -1,6 +1,5 @@
 """Reads the Warning events of one object."""
 
-import re
 from datetime import datetime
 
 from etcd_operator.clients.kube.client import Kube
@@ -14,8 +13,6 @@ from etcd_operator.core.kube.warning_events import WarningEvent
 #: Kubernetes combines similar events, so an object normally has a few.
 MAX_EVENTS_READ = 200
 MAX_WARNINGS = 20
-#: The kubelet has not yet cached a new Secret or ConfigMap. A missing one causes a different message.
-_CACHE_SYNC_FAILURE = re.compile(r"failed to sync (secret|configmap) cache")
 
 
 async def list_warnings(kube: Kube, namespace: str, live: KubeObject, since: datetime | None) -> list[WarningEvent]:
@@ -34,7 +31,7 @@ async def list_warnings(kube: Kube, namespace: str, live: KubeObject, since: dat
             message=event.get("message", "")[:MAX_MESSAGE_LENGTH],
         )
         for timestamp, event in dated
-        if (since is None or timestamp >= since) and not _CACHE_SYNC_FAILURE.search(event.get("message", ""))
+        if since is None or timestamp >= since
     ]
     return warnings[:MAX_WARNINGS]
 

@@ -20,6 +20,7 @@ from etcd_operator.core.backup.store_access import backup_url
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import START_TIMEOUT, has_failed, has_started
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, transition_events
+from etcd_operator.core.kube.pod_setup import describe_setup
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import Problem, sentences
@@ -181,9 +182,11 @@ def _current_activity(observed: Observation) -> tuple[str, str]:
             f"Pod {pod.name} is running, but the operator cannot read its progress on port {PROGRESS_PORT}, and stops "
             f"it only after {JOB_DEADLINE_SECONDS // 3600} hours. Check its logs, NetworkPolicies and service mesh."
         )
+    setup = describe_setup(observed.active_pod, observed.warnings, observed.at)
     if observed.problem:
-        return BackupReason.RETRYING, f"{prefix}The Job is retrying."
-    return BackupReason.STARTING, observed.missing_pod_message or "Waiting for the backup Job to report progress."
+        return BackupReason.RETRYING, sentences(f"{prefix}The Job is retrying.", setup)
+    message = setup or observed.missing_pod_message or "Waiting for the backup Job to report progress."
+    return BackupReason.STARTING, message
 
 
 def _is_unobservable(observed: Observation, pod: Pod) -> bool:

@@ -229,7 +229,9 @@ def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> Key
     if run is None or current_phase(observed) != phase:
         return _progress(phase, message)
     cause = run.describe_problem(observed.at)
-    message = sentences(message, f"Pod {run.task.name} tries again. {cause}" if cause else str(run.progress or ""))
+    message = sentences(
+        message, f"Pod {run.task.name} tries again. {cause}" if cause else run.describe_progress(observed.at)
+    )
     problem = Problem(reason=phase, message=message, transient=not cause, requeue_after=run.poll_seconds)
     return KeyRestorePlan(phase=phase, problem=problem, steps=run.steps())
 

@@ -20,6 +20,7 @@ from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.pod_setup import describe_setup
 from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.migration.protocol import CheckReason
@@ -93,6 +94,12 @@ class Observation:
     unreadable: Mapping[str, str] = field(default_factory=dict)
     #: Why the API server rejected a step of this reconcile, or why a step of an abort keeps failing, or "".
     rejection: str = ""
+
+    @property
+    def pod_setup(self) -> str:
+        """What a helper pod with a slow setup waits for, or ""."""
+        messages = (describe_setup(pod, self.pod_warnings, self.at) for pod in self.pods if not pod.is_terminating)
+        return next(filter(None, messages), "")
 
     @property
     def status(self) -> EtcdMigrationStatus:

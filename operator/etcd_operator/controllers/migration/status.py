@@ -26,7 +26,7 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     attempt = status.attempt
     problem = plan.problem or _lasting_problem(status)
     description = _describe_phase(observed, status, plan)
-    progress = observed.pod_progress if status.phase == observed.status.phase else None
+    progress = (observed.pod_progress or observed.pod_setup) if status.phase == observed.status.phase else None
     message = sentences(*description, str(progress or ""), plan.waiting, plan.problem.message if plan.problem else "")
     is_lifting = status.phase == "Aborting" and may_be_fenced(status) and not status.opened_at
     # The command clears every alarm, which can include the fence of another migration.

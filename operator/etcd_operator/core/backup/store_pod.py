@@ -21,6 +21,7 @@ from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
+from etcd_operator.core.kube.pod_setup import describe_setup
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.steps import ApplyPolicy, Create, Delete, Step
@@ -178,6 +179,10 @@ class StoreRun:
         if not self.image:
             return "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
         return describe_start_problem(self._current_pod, self.warnings, now) if self._current_pod else ""
+
+    def describe_progress(self, now: datetime) -> str:
+        """Return the progress of the task or of its pod's setup, or "" if none is known."""
+        return str(self.progress or describe_setup(self._current_pod, self.warnings, now))
 
     def steps(self) -> tuple[Step, ...]:
         """Create the pod, or delete one that cannot produce the result."""

@@ -187,7 +187,9 @@ def recovered_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     may_be_waiting = is_recent and (run.progress is None or run.progress.fraction == 0)
     return Problem(
         reason=RestoreReason.WAITING_FOR_BACKUP,
-        message=sentences(state, cause or str(run.progress or ""), _IDLE_NOTE if may_be_waiting and not cause else ""),
+        message=sentences(
+            state, cause or run.describe_progress(now), _IDLE_NOTE if may_be_waiting and not cause else ""
+        ),
         transient=not cause,
         requeue_after=run.poll_seconds,
     )

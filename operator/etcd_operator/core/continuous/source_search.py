@@ -77,7 +77,9 @@ def found_source(
     cause = search.describe_problem(now)
     return Problem(
         reason=RestoreReason.WAITING_FOR_BACKUP,
-        message=sentences(f"Looking for the latest backup in {store_url(store)}", cause),
+        message=sentences(
+            f"Looking for the latest backup in {store_url(store)}", cause or search.describe_progress(now)
+        ),
         transient=not cause,
         requeue_after=STORE_POD_POLL_SECONDS,
     )

@@ -10,11 +10,12 @@ from datetime import datetime, timedelta
 
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded, parse_result
 from etcd_operator.core.kube.names import TASK_CONTAINERS
+from etcd_operator.core.kube.pod_setup import describe_setup, find_pod_warning, is_setup_overdue, setup_time
 from etcd_operator.core.kube.views import ContainerState, ContainerStatus, Pod
-from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent, find_pod_warning
+from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent
 from etcd_operator.core.problem import sentences
 
-#: How long a pod may take to mount its volumes and pull its image before the status refers the user to its events.
+#: How long a pod may take to start before the status refers the user to its events, unless its setup is slow.
 START_TIMEOUT = timedelta(seconds=60)
 #: A limit is needed, because users can edit the annotation that lists the containers.
 _MAX_TASK_CONTAINERS = 16
@@ -91,18 +92,24 @@ def has_sidecars(pod: Pod) -> bool:
 def describe_start_problem(
     pod: Pod, events: Iterable[WarningEvent], now: datetime, *, is_node_unreachable: bool = False
 ) -> str:
-    """Return why the pod makes no progress, or "" while it starts or runs normally.
+    """Return why the pod makes no progress, or "" while it starts or runs normally. See also `describe_setup`.
 
     Args:
         events: Warning events, newest first. Only they report problems with volumes and the pod's network.
     """
+    if describe_setup(pod, events, now) and not is_node_unreachable:
+        return ""
     if cause := _reported_cause(pod, events, now):
         return cause
     if is_node_unreachable:
         return "The node is unreachable."
-    if isinstance(helper_status(pod), Pending) and pod.age(now) > START_TIMEOUT:
+    if isinstance(helper_status(pod), Pending) and _is_start_overdue(pod, now):
         return f"The pod has not started. Run `kubectl describe pod {pod.name}` to find the cause."
     return ""
+
+
+def _is_start_overdue(pod: Pod, now: datetime) -> bool:
+    return is_setup_overdue(pod, now) or pod.age(now) > START_TIMEOUT + setup_time(pod, now)
 
 
 def _reported_cause(pod: Pod, events: Iterable[WarningEvent], now: datetime) -> str:
@@ -116,8 +123,7 @@ def _reported_cause(pod: Pod, events: Iterable[WarningEvent], now: datetime) -> 
         return "" if pod.condition("PodScheduled").status == "False" else status.message
     if status.message:
         return status.message
-    # A current scheduling problem would appear in `status.message`, so a FailedScheduling event is out of date.
-    event = find_pod_warning((event for event in events if event.reason != "FailedScheduling"), pod.name)
+    event = find_pod_warning(events, pod)
     return sentences(f"The pod cannot start ({event.reason}): {event.message}") if event else ""
 
 

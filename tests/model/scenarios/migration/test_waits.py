@@ -24,6 +24,19 @@ def test_hanging_check_becomes_a_blocker() -> None:
     assert name in str(world.status.message)
 
 
+def test_slow_setup_of_the_check_pod_blocks_only_when_overdue() -> None:
+    world = MigrationWorld(spec(1, tls=False))
+    world.create_migration()
+    _hang_pod(world, "m-check", set())
+    (pod,) = world.pods_named("m-check")
+    pod["spec"] = {**pod["spec"], "nodeName": "n0"}
+    pod["status"] = {"phase": "Pending", "conditions": [{"type": "PodReadyToStartContainers", "status": "False"}]}
+    world.tick(90)
+    world.run_until(lambda: "waiting for its volumes" in str(world.status.message), steps=5)
+    assert world.status.phase == "Checking"
+    world.run_until(lambda: world.condition("Degraded") == ("True", "PodPending"), seconds=20, steps=5)
+
+
 def test_hanging_second_verification_is_named() -> None:
     world = migration_in("Switching")
     known = {pod["metadata"]["name"] for pod in world.pods_named("m-verify")}

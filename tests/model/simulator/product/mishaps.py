@@ -91,6 +91,13 @@ def _fill_claim_quota(scene: Scene) -> None:
     scene.world.kubernetes.max_claims = len(scene.world.store.all("PersistentVolumeClaim"))
 
 
+def _attach_slowly(scene: Scene) -> None:
+    """Only new pods are affected, so one member also restarts."""
+    scene.world.kubernetes.attach_time = scene.random.choice([timedelta(seconds=90), timedelta.max])
+    scene.world.kubernetes.warns_while_attaching = scene.chance()
+    scene.world.store.delete("Pod", scene.any_member())
+
+
 def _any_dependent(scene: Scene) -> Manifest | None:
     by_kind = [objects for kind in _DEPENDENT_KINDS if (objects := scene.objects(kind))]
     return scene.random.choice(scene.random.choice(by_kind)) if by_kind else None
@@ -187,6 +194,7 @@ MISHAPS: dict[str, Action] = {
     "a member loads its data slowly": lambda scene: scene.world.etcd.load_slowly(
         scene.any_member(), "database" if scene.chance() else "snapshot"
     ),
+    "volumes attach slowly or never": _attach_slowly,
     "a disk stalls": lambda scene: scene.world.faults.stall_disk(scene.any_member()),
     "a disk is slow": lambda scene: scene.world.etcd.fsync_seconds.update({scene.any_member(): 0.2}),
     "a link is cut": lambda scene: scene.world.etcd.cut_links.add(

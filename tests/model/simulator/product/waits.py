@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from model.simulator.advice import messages_of, names_next_step
+from model.simulator.kubernetes import ATTACH_ERROR
 from model.simulator.product.promises import require
 from model.simulator.product.world import ProductWorld
 from support.manifests import is_terminating
@@ -58,6 +59,7 @@ def _obstacles(world: ProductWorld) -> Iterator[str]:
     words = {
         "slow": etcd.fsync_seconds,
         "permission denied": any(data.access_denied for volume in volumes for data in volume.directories.values()),
+        ATTACH_ERROR: kubernetes.attach_time,
         "DNS": etcd.is_dns_down,
         "quota": kubernetes.max_claims is not None,
         "store": not world.bucket.is_up,

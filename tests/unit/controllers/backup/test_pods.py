@@ -1,5 +1,6 @@
 """Backup Jobs whose pods are rejected, cannot start, or have an injected sidecar."""
 
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -87,6 +88,16 @@ def test_pod_that_cannot_start_is_reported(status: Manifest) -> None:
     create_pod(world, status={"phase": "Pending", **status})
     assert world.status["phase"] == "Pending"
     assert "the cause" in schedule_message(world)
+
+
+def test_slow_attachment_is_progress() -> None:
+    world = started()
+    world.now = (datetime.now(UTC) - timedelta(seconds=70)).isoformat()
+    create_pod(world, status={"phase": "Pending"})
+    warn(world, "FailedAttachVolume", "Multi-Attach error")
+    assert world.status["phase"] == "Running"
+    assert "retrying (FailedAttachVolume): Multi-Attach error" in world.status["message"]
+    assert "Multi-Attach" not in schedule_message(world)
 
 
 def test_mount_failure_is_reported_from_events() -> None:

@@ -154,7 +154,7 @@ def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, h
         return False
     if status.phase == "Blocked" or (has_rejections and not plan.waiting):
         return True
-    return any(member.cannot_start for member in state.membership.members)
+    return any(member.cannot_start and member.lasting_problem for member in state.membership.members)
 
 
 def _has_unfinished_work(state: ClusterState, plan: Plan) -> bool:

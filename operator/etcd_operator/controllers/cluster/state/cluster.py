@@ -42,6 +42,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     find_cluster_record,
 )
 from etcd_operator.controllers.cluster.state.trust import signing_ca
+from etcd_operator.core.kube.pod_setup import setup_time
 from etcd_operator.core.problem import Problem
 
 
@@ -82,10 +83,12 @@ class ClusterState:
         """Whether a preflight problem has this scope or a more severe one."""
         return self.preflight_problem is not None and self.preflight_problem.scope >= scope
 
-    def loading_time(self, *members: MemberState) -> timedelta:
-        """Return the time to add to a limit for the start of these members. It is zero unless one is loading data."""
+    def extra_start_time(self, *members: MemberState) -> timedelta:
+        """Return the time to add to a limit for the start of these members, for their pods' setup and for loading."""
         is_loading = any(member.is_loading or self.membership.is_catching_up(member) for member in members)
-        return startup_timeout(self.applied.spec) if is_loading else timedelta()
+        loading = startup_timeout(self.applied.spec) if is_loading else timedelta()
+        setups = (setup_time(member.active_pod, self.observed.at) for member in members if member.active_pod)
+        return loading + max(setups, default=timedelta())
 
     @classmethod
     def of(cls, observed: Observation, activity: Mapping[str, Callable[["ClusterState"], bool]]) -> Self:

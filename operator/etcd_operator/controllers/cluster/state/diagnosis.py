@@ -1,6 +1,7 @@
 """Explains why a pod is not running, from its status, termination message and Warning events.
 
 This module does not evaluate etcd's health. A function that returns a `Problem` returns `None` if it finds none.
+A problem is transient while Kubernetes retries a step that often fails at first. The status reports that as progress.
 """
 
 from datetime import datetime, timedelta
@@ -8,8 +9,9 @@ from datetime import datetime, timedelta
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.helper.status import container_failure
+from etcd_operator.core.kube.pod_setup import describe_setup, find_pod_warning, is_provisioning, is_setup_overdue
 from etcd_operator.core.kube.views import Claim, Pod
-from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent, find_pod_warning
+from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent
 from etcd_operator.core.problem import Problem, sentences
 
 #: The kubelet's waiting reasons for an unavailable image (from its image and container managers).
@@ -51,15 +53,34 @@ def is_serving(pod: Pod, container: str = "etcd") -> bool:
 
 def diagnose_pod(pod: Pod, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
     """Return the first problem in the order of pod startup, or `None` if the pod runs or starts normally."""
+    problem = _find_pod_problem(pod, events, now)
+    if problem and (setup := describe_setup(pod, events, now)):
+        return _retrying(setup)
+    return problem
+
+
+def _retrying(message: str) -> Problem:
+    return Problem(reason=Reason.POD_STARTING, message=sentences(message), transient=True)
+
+
+def describe_start_delay(pod: Pod | None, problem: Problem | None, now: datetime) -> str:
+    """Return why a pod that has not failed is slow to start, or "". `problem` is the diagnosis of the pod or claim."""
+    if problem:
+        return problem.message if problem.transient else ""
+    if pod and is_setup_overdue(pod, now):
+        return f"Pod {pod.name} has not started. Run `kubectl describe pod {pod.name}` to find the cause."
+    return describe_setup(pod, (), now)
+
+
+def _find_pod_problem(pod: Pod, events: tuple[WarningEvent, ...], now: datetime) -> Problem | None:
     name = pod.name
     if pod.age(now) > SCHEDULING_GRACE_PERIOD and (problem := diagnose_scheduling(name, pod)):
         return problem
     for check in (_diagnose_init_containers, diagnose_image, _diagnose_container_creation, _diagnose_crash):
         if problem := check(name, pod):
             return problem
-    if not is_running(pod) and pod.age(now) > WARNING_GRACE_PERIOD:
-        stale_reasons = {"FailedScheduling"} if has_nominated_node(pod) else set[str]()
-        return _diagnose_from_events(name, tuple(event for event in events if event.reason not in stale_reasons))
+    if not is_running(pod) and pod.age(now) > WARNING_GRACE_PERIOD and (event := find_pod_warning(events, pod)):
+        return member_problem(Reason.POD_START_FAILED, f"Pod {name} cannot start ({event.reason}): {event.message}")
     return None
 
 
@@ -70,6 +91,8 @@ def diagnose_claim(claim: Claim, events: tuple[WarningEvent, ...], now: datetime
     name = claim.name
     for event in events:
         if event.kind == "PersistentVolumeClaim" and event.name == name:
+            if is_provisioning(claim, event, now):
+                return _retrying(f"The provisioner is retrying PersistentVolumeClaim {name}: {event.message}")
             return member_problem(
                 Reason.VOLUME_UNAVAILABLE, f"PersistentVolumeClaim {name} is not bound: {event.message}"
             )
@@ -195,9 +218,3 @@ _CRASH_REASONS = {
     FailureKind.REMOVED: Reason.CONFIGURATION_OUTDATED,
     FailureKind.MEMBER_LIST: Reason.CONFIGURATION_OUTDATED,
 }
-
-
-def _diagnose_from_events(name: str, events: tuple[WarningEvent, ...]) -> Problem | None:
-    if event := find_pod_warning(events, name):
-        return member_problem(Reason.POD_START_FAILED, f"Pod {name} cannot start ({event.reason}): {event.message}")
-    return None

@@ -17,6 +17,7 @@ from etcd_operator.api.cluster.defragmentation import DefragmentingMember
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.diagnosis import (
+    describe_start_delay,
     diagnose_claim,
     diagnose_pod,
     diagnose_pod_creation,
@@ -76,6 +77,7 @@ class MemberState:
         unhealthy_reason: A `Reason`, or "" if it is healthy.
         unhealthy_message: Complete sentences that explain the reason, or "" if it is healthy.
         problem: The diagnosis of its pod or volume, if any.
+        start_delay: Why its pod is slow to start although it has not failed, or "".
         maintenance: The maintenance that the status records for it, unless it has failed for another reason.
         is_loading: It does not respond because it is loading its database, or catching up from the leader's snapshot.
     """
@@ -92,6 +94,7 @@ class MemberState:
     unhealthy_reason: str
     unhealthy_message: str
     problem: Problem | None
+    start_delay: str
     maintenance: Maintenance | None
     is_loading: bool
     disk: Disk
@@ -149,6 +152,11 @@ class MemberState:
 
     def has_problem(self, *reasons: Reason) -> bool:
         return self.problem is not None and self.problem.reason in reasons
+
+    @property
+    def lasting_problem(self) -> Problem | None:
+        """The problem, unless Kubernetes' retries may still solve it."""
+        return self.problem if self.problem and not self.problem.transient else None
 
     @property
     def cannot_start(self) -> bool:
@@ -217,13 +225,18 @@ class Membership:
         return tuple(
             m
             for m in self.members
-            if not m.healthy and (m.role == "Voter" or (m.problem is not None and not (m.pod and m.pod.is_terminating)))
+            if not m.healthy and (m.role == "Voter" or (m.lasting_problem and not (m.pod and m.pod.is_terminating)))
         )
 
     @property
     def unhealthy_message(self) -> str:
         """What is wrong with each unhealthy member."""
         return sentences(*(member.unhealthy_message for member in self.unhealthy))
+
+    @property
+    def start_delay(self) -> str:
+        """Why the first member that is slow to start has not started, or ""."""
+        return next((member.start_delay for member in self.members if member.start_delay), "")
 
     @property
     def learners(self) -> tuple[MemberState, ...]:
@@ -360,6 +373,7 @@ def _evaluate_member(
         unhealthy_reason=cause.reason if cause else "",
         unhealthy_message=cause.message if cause else "",
         problem=problem,
+        start_delay=describe_start_delay(pod, problem, observed.at) if cause else "",
         maintenance=maintenance,
         is_loading=loading is not None,
         disk=observed.disks.get(list_entry.id, Disk()) if list_entry else Disk(),
@@ -488,7 +502,8 @@ def _diagnose_health(
     if pod.is_terminating:  # It may still respond, but no decision may rely on it.
         return member_problem(Reason.POD_TERMINATING, _describe_termination(pod, now))
     if answer is None and not is_running(pod):
-        return problem or member_problem(Reason.POD_STARTING, f"Pod {name} is starting.")
+        message = describe_start_delay(pod, problem, now) or f"Pod {name} is starting."
+        return problem or member_problem(Reason.POD_STARTING, message)
     if answer is None:
         return problem or member_problem(Reason.HEALTH_CHECK_FAILED, f"The operator could not query member {name}.")
     report = answer.status

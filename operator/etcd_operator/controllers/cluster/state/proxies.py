@@ -8,6 +8,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import diagnose_image, di
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.names import proxy_selector
+from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
@@ -76,12 +77,14 @@ def proxy_problem(state: ClusterState) -> str | None:
 
 def _unready_reason(state: ClusterState, pod: Pod) -> str | None:
     """Return why a proxy is not ready, or `None` while it starts normally."""
-    name = pod.name
+    name, now = pod.name, state.observed.at
+    if describe_setup(pod, state.observed.warning_events, now):
+        return None
     if problem := diagnose_scheduling(name, pod) or diagnose_image(name, pod, PROXY_CONTAINER):
         return problem.message
-    if cause := describe_start_problem(pod, state.observed.warning_events, state.observed.at):
+    if cause := describe_start_problem(pod, state.observed.warning_events, now):
         return f"Pod {name}: {cause}"
-    if pod.age(state.observed.at) <= PROXY_STARTUP_GRACE_PERIOD or not _has_had_backend(state):
+    if pod.age(now) <= PROXY_STARTUP_GRACE_PERIOD + setup_time(pod, now) or not _has_had_backend(state):
         return None
     return f"Pod {name} is not ready."
 

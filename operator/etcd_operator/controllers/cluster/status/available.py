@@ -55,7 +55,9 @@ def has_had_clients(state: ClusterState) -> bool:
 
 def available_condition(state: ClusterState, reports: Reports) -> ConditionState:
     members = state.membership
-    responding = f"{members.responding_count} of {len(members.members)} members respond."
+    responding = sentences(
+        f"{members.responding_count} of {len(members.members)} members respond.", members.start_delay
+    )
     if state.problems and not state.initialized:
         return _unavailable(Reason.INVALID_SPEC, "The cluster is not created until the spec is corrected.")
     if (outage := reports.first(ReportKind.OUTAGE)) and members.quorum is not Quorum.HEALTHY:
@@ -68,7 +70,7 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
         return _unavailable(Reason.CLIENT_ACCESS_MISSING if has_had_clients(state) else Reason.STARTING, missing)
     if is_in_cutover(state):
         reason = Reason.RESTORING if has_had_clients(state) else Reason.STARTING
-        return _unavailable(reason, cutover_delay_message(state) or CUTOVER_MESSAGE)
+        return _unavailable(reason, cutover_delay_message(state) or CUTOVER_MESSAGE, members.start_delay)
     if is_starting(state):
         return _unavailable(Reason.STARTING, "The members are starting on retained volumes.", responding)
     match members.quorum:
@@ -135,7 +137,7 @@ def _without_quorum(state: ClusterState) -> ConditionState:
         return _unavailable(Reason.QUORUM_LOST, message, describe_lost_writes(recovery))
     if _is_only_member_restarting(state):
         message = "The only member is restarting as planned. Requests fail until it is back."
-        return _unavailable(Reason.QUORUM_LOST, message)
+        return _unavailable(Reason.QUORUM_LOST, message, members.start_delay)
     message = f"The quorum is lost. Writes require {members.quorum_size} of {members.voter_count} voters."
     return _unavailable(Reason.QUORUM_LOST, message, members.unhealthy_message, quorum_loss_advice(state))
 
@@ -155,14 +157,14 @@ def is_outage_planned(state: ClusterState, member: MemberState) -> bool:
     """Whether the member is unavailable because of its maintenance or a rolling restart, and not for too long."""
     if member.is_in_maintenance:
         return not member.is_maintenance_slow(state.observed.at)
-    if not is_restarting(state, member) or member.problem or _is_reported_unhealthy(state, member):
+    if not is_restarting(state, member) or member.lasting_problem or _is_reported_unhealthy(state, member):
         return False
     pod = member.pod
     return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < _start_timeout(state, member)
 
 
 def _start_timeout(state: ClusterState, *members: MemberState) -> timedelta:
-    return MEMBER_STARTUP_GRACE_PERIOD + state.loading_time(*members)
+    return MEMBER_STARTUP_GRACE_PERIOD + state.extra_start_time(*members)
 
 
 def _is_reported_unhealthy(state: ClusterState, member: MemberState) -> bool:

@@ -44,6 +44,7 @@ from etcd_operator.controllers.cluster.status.degraded import degraded_condition
 from etcd_operator.controllers.cluster.status.deletion import deletion_condition
 from etcd_operator.controllers.cluster.status.operator_rollout import evaluate_operator_rollout
 from etcd_operator.controllers.cluster.status.progressing import (
+    add_start_delay,
     first_member_problem,
     pending_changes,
     progressing_condition,
@@ -180,7 +181,7 @@ def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outc
     needs_members = not state.applied.bootstrapped or restore.cluster_id is not None
     problem = first_member_problem(state) if needs_members else None
     if problem is None or problem.reason not in _POD_START_REASONS:
-        return restore
+        return restore.model_copy(update={"message": add_start_delay(state, restore.message)})
     message = restore.message if problem.message in restore.message else sentences(restore.message, problem.message)
     return restore.model_copy(update={"message": message, "error": restore.error or problem.message})
 

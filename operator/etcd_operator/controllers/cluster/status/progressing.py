@@ -31,6 +31,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod_creat
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
+from etcd_operator.core.kube.pod_setup import describe_setup
 from etcd_operator.core.problem import Problem, sentences
 
 
@@ -48,6 +49,8 @@ def progressing_condition(state: ClusterState, reports: Reports, outcome: Outcom
         or _check_active_operation(state, reports, outcome.plan)
         or _check_unapplied_changes(state, reports)
     )
+    if condition and condition.status == "True":
+        condition = replace(condition, message=add_start_delay(state, condition.message))
     rejection = outcome.rejection
     if rejection is None:
         return condition or _stopped(
@@ -56,6 +59,15 @@ def progressing_condition(state: ClusterState, reports: Reports, outcome: Outcom
     if condition is None:
         return _stopped(rejection.reason, rejection.message)
     return replace(condition, message=sentences(condition.message, rejection.message))
+
+
+def add_start_delay(state: ClusterState, message: str) -> str:
+    """Add what the first slow member, proxy or helper pod waits for, unless the message already says that."""
+    observed = state.observed
+    pods = (pod for pod in observed.objects.other_pods.values() if not pod.is_terminating)
+    setups = (describe_setup(pod, observed.warning_events, observed.at) for pod in pods)
+    delay = state.membership.start_delay or next(filter(None, setups), "")
+    return message if delay in message else sentences(message, delay)
 
 
 def _progressing(reason: str, *messages: str | None) -> ConditionState:
@@ -180,6 +192,6 @@ def _describe_pending_restart(state: ClusterState) -> str:
 
 
 def first_member_problem(state: ClusterState) -> Problem | None:
-    """Return the StatefulSet's failure to create pods, or else the first problem of an unhealthy member."""
-    problems = (member.problem for member in state.membership.members if member.problem and not member.healthy)
-    return diagnose_pod_creation(state.observed.warning_events) or next(problems, None)
+    """Return the StatefulSet's failure to create pods, or else the first lasting problem of an unhealthy member."""
+    problems = (member.lasting_problem for member in state.membership.members if not member.healthy)
+    return diagnose_pod_creation(state.observed.warning_events) or next(filter(None, problems), None)

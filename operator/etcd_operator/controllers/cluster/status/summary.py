@@ -8,6 +8,7 @@ from etcd_operator.controllers.cluster.operations.common.operation import Report
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.proxies import is_proxy_rolled_out
+from etcd_operator.controllers.cluster.status.progressing import add_start_delay
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import sentences
@@ -112,7 +113,7 @@ def _summarize_available(
     if progressing.status == "True" and not (was_ready and progressing.reason == Reason.RECONCILING):
         return phase, progressing
     if message := _describe_unready_endpoints(state):
-        return phase, ConditionState("Ready", "False", Reason.RECONCILING, message)
+        return phase, ConditionState("Ready", "False", Reason.RECONCILING, add_start_delay(state, message))
     return "Ready", ConditionState("Ready", "True", Reason.RECONCILED, "The cluster is healthy and matches its spec.")
 
 

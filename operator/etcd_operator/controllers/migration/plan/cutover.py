@@ -48,7 +48,8 @@ def enforce_deadline(observed: Observation, plan: Plan) -> Plan:
         f"The cutover was still in the phase {observed.status.phase} when spec.fenceTimeout "
         f"({observed.migration.spec.fence_timeout}) expired. Increase the timeout before you try again."
     )
-    return abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.problem.message if plan.problem else "")
+    cause = plan.problem.message if plan.problem else observed.pod_setup
+    return abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, cause)
 
 
 def _find_target_change(observed: Observation) -> Problem | None:

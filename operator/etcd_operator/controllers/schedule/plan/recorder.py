@@ -26,6 +26,7 @@ from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import SETTINGS_DIGEST
+from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, Step
 
@@ -152,8 +153,11 @@ def _describe_recorder(observed: Observation) -> Problem:
         return not_recording(sentences(cause, "Adjust that quota or policy, or set spec.resources."))
     if pod and not report and (cause := describe_start_problem(pod, recorder.warnings, observed.at)):
         return not_recording(cause)
+    if not report and (setup := describe_setup(pod, recorder.warnings, observed.at)):
+        return _waiting(setup)
+    grace_period = START_GRACE_PERIOD + (setup_time(pod, observed.at) if pod else timedelta())
     newest = pod or recorder.deployment
-    is_starting = newest is None or newest.age(observed.at) < START_GRACE_PERIOD
+    is_starting = newest is None or newest.age(observed.at) < grace_period
     if report is None and not is_starting:
         return not_recording(
             f"The operator cannot read the state of Deployment {name} on port {PROGRESS_PORT}. Check its pod and the"

@@ -46,7 +46,8 @@ def plan_store_check(observed: Observation) -> Plan:
         return Plan(steps=check.cleanup_steps())
     if isinstance(check.result, Succeeded):
         return Plan()
-    problem = Problem(reason=ScheduleReason.CHECKING_STORE, message="Testing the store.", transient=True)
+    message = sentences("Testing the store.", check.describe_progress(observed.at))
+    problem = Problem(reason=ScheduleReason.CHECKING_STORE, message=message, transient=True)
     if any(backup.stalled for backup in observed.running_backups):
         # The test's pod may hold the quota or the volume that the backup waits for.
         return Plan(steps=check.cleanup_steps(), problem=problem)

@@ -67,7 +67,7 @@ def test_claim_deletion_event_counts_only_while_claim_is_terminating(going: bool
     assert [warning.message for warning in warnings] == ([message] if going else [])
 
 
-def test_secret_cache_sync_event_is_ignored() -> None:
+def test_secret_cache_sync_event_is_kept_because_it_can_last() -> None:
     message = 'MountVolume.SetUp failed for volume "server" : failed to sync secret cache: timed out'
     waiting_pod = pod("a-1", state={"waiting": {}})
 
@@ -79,4 +79,4 @@ def test_secret_cache_sync_event_is_ignored() -> None:
             ]
 
     reported = read(Events(), Objects(pods={"a-1": Pod(waiting_pod)}))
-    assert [warning.message for warning in reported] == ['secret "a-server" not found']
+    assert [warning.message for warning in reported] == [message, 'secret "a-server" not found']

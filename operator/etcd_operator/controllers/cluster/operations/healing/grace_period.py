@@ -195,7 +195,7 @@ def _was_restarted(state: ClusterState, member: MemberState) -> bool:
 def _is_starting_again(member: MemberState) -> bool:
     """Whether the member is between two pods, or joins again. Its timer must continue, or it would restart forever."""
     is_between_pods = member.active_pod is None or not member.active_pod.node
-    return member.problem is None and (is_between_pods or member.role == "Learner")
+    return member.problem.transient if member.problem else is_between_pods or member.role == "Learner"
 
 
 def is_stalled(state: ClusterState, member: MemberState) -> bool:

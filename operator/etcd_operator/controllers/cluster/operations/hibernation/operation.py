@@ -38,7 +38,8 @@ def _reports(state: ClusterState) -> Iterator[Report]:
             if member.pod is None:
                 yield Report(ReportKind.MEMBER_STATE, Reason.HIBERNATED, "", member=member.name)
     elif state.applied.hibernation is not None:
-        yield Report(ReportKind.OUTAGE, Reason.RESUMING, "The members are starting after hibernation.", transient=True)
+        message = sentences("The members are starting after hibernation.", state.membership.start_delay)
+        yield Report(ReportKind.OUTAGE, Reason.RESUMING, message, transient=True)
 
 
 def _report_shutdown(state: ClusterState) -> Report:

@@ -66,7 +66,7 @@ def is_recovering_quorum(state: ClusterState) -> bool:
     pod = state.observed.objects.pods.get(recovery.member)
     if pod is None or pod.is_terminating:
         return True
-    return pod.age(state.observed.at) < MEMBER_START_TIMEOUT + state.loading_time(*state.membership.members)
+    return pod.age(state.observed.at) < MEMBER_START_TIMEOUT + state.extra_start_time(*state.membership.members)
 
 
 def is_recovery_canceled(state: ClusterState) -> bool:
@@ -151,10 +151,10 @@ def _is_expected_back(state: ClusterState, voter: MemberState) -> bool:
     has_record = voter.name in volume_records(state.observed)
     if not has_record or voter.placement.is_unavailable or missing_data_reason(state, voter):
         return False
-    if voter.problem:
+    if voter.lasting_problem:
         return voter.has_problem(*_REPAIRABLE_REASONS)
     pod, now = voter.active_pod, state.observed.at
-    timeout = MEMBER_START_TIMEOUT + state.loading_time(voter)
+    timeout = MEMBER_START_TIMEOUT + state.extra_start_time(voter)
     return pod is not None and now - (voter.started_at(now) or pod.created_at) < timeout
 
 

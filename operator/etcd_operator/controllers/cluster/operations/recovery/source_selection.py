@@ -32,6 +32,7 @@ from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import START_TIMEOUT, has_failed
+from etcd_operator.core.kube.pod_setup import setup_time
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
@@ -111,6 +112,7 @@ def _describe_pod_problem(state: ClusterState, member: str, pod: Pod) -> str | N
     if error := log_read_error(pod):
         return f"The log of {member} cannot be read: {error}"
     problem = diagnose_helper_pod(state, member, pod)
-    if not problem and pod.age(state.observed.at) > START_TIMEOUT:  # A node failure is detected only later.
+    timeout = START_TIMEOUT + setup_time(pod, state.observed.at)
+    if not problem and pod.age(state.observed.at) > timeout:  # A node failure is detected only later.
         problem = f"Pod {pod.name} has not reported a result. Check node {pod.node}."
     return f"Member {member}: {problem}" if problem else None

@@ -97,7 +97,7 @@ def cutover_delay_message(state: ClusterState) -> str | None:
 
 def _is_within_grace_period(state: ClusterState) -> bool:
     restored = state.applied.restored
-    grace_period = CUTOVER_GRACE_PERIOD + state.loading_time(*state.membership.members)
+    grace_period = CUTOVER_GRACE_PERIOD + state.extra_start_time(*state.membership.members)
     return restored is not None and state.observed.at - datetime.fromisoformat(restored.since) < grace_period
 
 

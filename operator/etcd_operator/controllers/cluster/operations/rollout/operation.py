@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 def _started_at(state: ClusterState) -> datetime | None:
     """Return when the restart began. A member that fails with a known problem no longer counts as restarting."""
-    if not is_restarting_members(state) or any(member.problem for member in state.membership.unhealthy):
+    if not is_restarting_members(state) or any(member.lasting_problem for member in state.membership.unhealthy):
         return None
     return state.observed.cluster.status.restart_started_at or state.observed.at
 

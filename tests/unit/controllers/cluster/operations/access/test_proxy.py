@@ -1,6 +1,7 @@
 """Tests for the proxy's lifecycle, client routing and status."""
 
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -9,7 +10,19 @@ from etcd_operator.controllers.cluster.operations.common.steps import Apply, Del
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest, proxy_selector
-from support.builders import down, edited, live, make_state, observation, with_object, with_spec, without
+from etcd_operator.core.kube.timestamps import timestamp
+from support.builders import (
+    NOW,
+    down,
+    edited,
+    live,
+    make_state,
+    observation,
+    with_object,
+    with_spec,
+    with_warning_event,
+    without,
+)
 from support.manifests import secret_data
 from support.plans import plan_for
 from support.proxies import FIELD_BY_KIND, proxied, proxy_pod, with_proxy_config
@@ -174,6 +187,18 @@ def test_unready_proxies_are_reported(observed: Observation, expected_text: str)
         expected_text,
     )
     assert (condition.reason == "ProxiesUnhealthy") is bool(expected_text)
+
+
+@pytest.mark.parametrize(("age_seconds", "is_degraded"), [(90, False), (150, True)])
+def test_retried_setup_of_a_proxy_is_a_problem_only_when_overdue(age_seconds: int, is_degraded: bool) -> None:
+    created = timestamp(NOW - timedelta(seconds=age_seconds))
+    pending = proxy_pod(1, ready=False, waiting="ContainerCreating", created=created)
+    pending["status"]["phase"] = "Pending"
+    observed = with_object(proxied(), "other_pods", pending)
+    observed = with_warning_event(observed, "Pod", "a-proxy-1", "FailedCreatePodSandBox", "no IP address")
+    condition = degraded_condition(make_state(observed), Outcome(plan=Plan()))
+    assert condition.status == str(is_degraded)
+    assert ("no IP address" in condition.message) is is_degraded
 
 
 def test_proxy_replica_failure_is_reported() -> None:
