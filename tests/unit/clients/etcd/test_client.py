@@ -1,7 +1,8 @@
 """Tests for the etcd client's connection handling, using loopback listeners that are not etcd servers."""
 
 import asyncio
-from collections.abc import AsyncIterator
+import socket
+from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
@@ -27,11 +28,10 @@ REPORT = MemberReport(
 
 
 @pytest.fixture
-async def unresponsive() -> AsyncIterator[Endpoint]:
+def unresponsive() -> Iterator[Endpoint]:
     """An endpoint that accepts connections and never responds, like a stopped process."""
-    server = await asyncio.start_server(lambda _reader, _writer: None, "127.0.0.1", 0)
-    async with server:
-        yield Endpoint(address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield Endpoint(address=f"127.0.0.1:{server.getsockname()[1]}")
 
 
 @pytest.mark.parametrize(
