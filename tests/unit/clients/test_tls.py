@@ -155,7 +155,7 @@ async def test_watches_log_the_cause(tmp_path: Path, caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.parametrize("name", REJECTED)
-async def test_binding_reveals_only_servers_whose_ca_and_name_the_tenant_knows(
+async def test_binding_does_not_reveal_a_server_with_a_rejected_certificate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     host = Scenario(monkeypatch=monkeypatch).host
@@ -167,7 +167,4 @@ async def test_binding_reveals_only_servers_whose_ca_and_name_the_tenant_knows(
     closed_port = await planes.observe(bound)
     await planes.forget(bound.metadata.namespace, bound.metadata.name)
     assert isinstance(problem, Problem)
-    if name in ("expired", "not yet valid"):
-        assert CAUSES[name] in problem.message
-    else:
-        assert problem == closed_port
+    assert problem == closed_port

@@ -57,8 +57,6 @@ PAGE_SIZE = 500
 UNTRUSTED_BUDGET = Budget(max_bytes=512 * KIB, max_values=20_000)
 MAX_UNTRUSTED_ITEMS = 100
 MAX_UNTRUSTED_PAGES = 20
-#: OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED. It checks the issuer and the name first.
-_VALIDITY_PERIOD_ERRORS = (9, 10)
 #: No object has this resourceVersion. An apply with it creates the object, and raises `Conflict` if it exists.
 ABSENT_VERSION = "1"
 #: Limit for a response of the host cluster. A larger page of a list is requested again with fewer objects.
@@ -522,9 +520,8 @@ class Kube:
 def _certificate_error(request: str, error: aiohttp.ClientConnectorCertificateError) -> Unavailable:
     cause = error.certificate_error
     assert isinstance(cause, ssl.SSLCertVerificationError)
-    reason = "CertificateNotCurrent" if cause.verify_code in _VALIDITY_PERIOD_ERRORS else "ConnectionFailed"
     message = f"cannot verify the certificate of {error.host}, port {error.port}: {cause.verify_message.rstrip('.')}"
-    return Unavailable(status=0, reason=reason, message=message, request=request)
+    return Unavailable(status=0, reason="ConnectionFailed", message=message, request=request)
 
 
 async def _retry_if_gone(read_pages: Callable[[], Awaitable[T]]) -> T:

@@ -217,18 +217,13 @@ async def _with_heartbeat(kube: Kube, node: ControlPlaneNode) -> ControlPlaneNod
 
 
 def _cause(error: KubeError) -> str:
-    """Describe connection errors alike. The details would let a tenant scan the operator's network.
-
-    A certificate's dates are the exception. They fail only if the tenant already knows the server's CA and name.
-    """
-    if error.reason == "CertificateNotCurrent":
-        return f"The operator {error.message}. Renew the certificate or its CA, or correct the clocks."
+    """Describe all connection errors alike. The details would let a tenant scan the operator's network."""
     if error.reason not in ("Timeout", "ConnectionFailed"):
         return f"The request failed ({error})."
     return (
-        "Check that the server is running, that its certificate matches certificate-authority-data and the host in"
-        " server or tls-server-name, and that the operator's chart value bindings.kubeconfigNetworks allows its"
-        " address. The operator's log has the error."
+        "Check that the server is running, and that the operator's chart value bindings.kubeconfigNetworks allows its"
+        " address. Check that its certificate has not expired, and matches certificate-authority-data and the host in"
+        " server or tls-server-name. The operator's log has the error."
     )
 
 
