@@ -19,6 +19,7 @@ from localcluster.docker import engine
 from localcluster.host import prerequisites
 from localcluster.progress import Progress
 
+PULL_ATTEMPTS = 3
 DIAGNOSTICS = """\
 kubectl get pods,etcdclusters,apiserverbindings --all-namespaces --output=wide || true
 kubectl events --all-namespaces | tail -n 40 || true
@@ -37,7 +38,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 def _can_pull_images() -> bool:
     command = ["docker", "pull", "--quiet", versions.PYTHON_IMAGE]
-    return shutil.which("docker") is not None and subprocess.run(command, check=False, timeout=600).returncode == 0
+    attempts = (subprocess.run(command, check=False, timeout=600) for _ in range(PULL_ATTEMPTS))
+    return shutil.which("docker") is not None and any(attempt.returncode == 0 for attempt in attempts)
 
 
 @pytest.fixture(scope="session")

@@ -106,7 +106,7 @@ def test_second_cluster_is_bound(user: Workstation) -> None:
 @pytest.mark.parametrize("members", [3, 5])
 def test_second_cluster_survives_scaling(user: Workstation, members: int) -> None:
     user.run(f"kubectl scale etcd/sample --replicas={members}\n{WAIT_UNTIL_READY}")
-    assert user.run("kubectl etcd ctl sample -- member list").count("started") == members
+    assert user.run("kubectl etcd ctl sample -- member list").count(", started,") == members
     assert_tenant_has_its_data_and_accepts_writes(user, f"members-{members}")
 
 

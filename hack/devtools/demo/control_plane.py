@@ -48,6 +48,8 @@ def _wait_until_bound(demo: DemoContext) -> None:
         binding = demo.get("apiserverbinding", "hosted")
         if binding and kube.is_true(binding, "Ready"):
             return
+        if rejection := kube.condition_of(demo.get("deployment", hosted.NAME), "ReplicaFailure"):
+            raise DemoError(f"The cluster rejects the pod of the API server: {rejection['message']}")
         message = kube.condition_of(binding, "Ready").get("message", "")
         if message != printed:
             demo.screen.output(f"  {message}")

@@ -54,8 +54,8 @@ def _use_existing_cluster(options: argparse.Namespace, screen: Screen) -> DemoCo
     screen.output(CLUSTER_CHANGES.format(kubectl=kubectl))
     # The user's operator may manage real data. Another image would restart its clusters, and a second operator would
     # change the same members.
-    if kept := [deployment for deployment in installed if not _is_from_demo(deployment)]:
-        namespace = kept[0]["metadata"]["namespace"]
+    if installed and (not all(map(_is_from_demo, installed)) or _has_other_etcd_clusters(demo)):
+        namespace = installed[0]["metadata"]["namespace"]
         screen.remark(f"The demo uses the operator in the namespace {namespace}, and ignores --image.")
         return demo
     screen.output(OPERATOR_CHANGES.format(kubectl=kubectl))
@@ -66,6 +66,11 @@ def _use_existing_cluster(options: argparse.Namespace, screen: Screen) -> DemoCo
 def _is_from_demo(deployment: kube.Manifest) -> bool:
     image: str = deployment["spec"]["template"]["spec"]["containers"][0]["image"]
     return image == str(deployment["metadata"].get("annotations", {}).get(INSTALLED_IMAGE))
+
+
+def _has_other_etcd_clusters(demo: DemoContext) -> bool:
+    clusters = demo.list("etcdclusters.externaletcd.io", "--all-namespaces")
+    return any(cluster["metadata"]["namespace"] != NAMESPACE for cluster in clusters)
 
 
 def _start_kind_cluster(options: argparse.Namespace, screen: Screen) -> DemoContext:
