@@ -26,7 +26,7 @@ from etcd_operator.core.problem import sentences
 
 #: The responses with which a store denies or does not support the deletion of a version.
 _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
-_CERTIFICATE = re.compile(rb"^-----BEGIN CERTIFICATE-----([^-]+)-----END", re.MULTILINE)
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END")
 #: What `openssl x509 -addtrust serverAuth` appends to a certificate: SEQUENCE { SEQUENCE { OID serverAuth } } in DER.
 _TRUSTED_FOR_SERVERS = bytes.fromhex("300c300a06082b06010505070301")
 
@@ -128,6 +128,7 @@ def _trusted_certificates(settings: BucketSettings) -> bytes:
 def _as_trust_anchor(encoded: bytes) -> bytes:
     """Convert a certificate in base64 to a PEM block that OpenSSL trusts even if it is not a root, as obstore does.
 
+    The dates and usages of a trust anchor itself are not part of path validation (RFC 5280, section 6.1).
     botocore has no option for this. See "Trust Anchors" in openssl-verification-options(1).
     """
     content = base64.encodebytes(base64.b64decode(encoded) + _TRUSTED_FOR_SERVERS)
