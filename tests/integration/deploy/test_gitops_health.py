@@ -94,6 +94,14 @@ def test_stopped_cluster(world: Simulation, health: Health, fields: dict[str, ob
     assert health(CLUSTER, "a") == ("Suspended", "Current")
 
 
+def test_change_that_the_operator_cannot_reconcile(world: Simulation, health: Health) -> None:
+    start_cluster(world)
+    world.operator.buggy_kinds = {CLUSTER}
+    world.user.edit(CLUSTER, "a", members=5)
+    world.run_until(lambda: world.phase(CLUSTER, "a") == "Unknown")
+    assert health(CLUSTER, "a") == DEGRADED
+
+
 def test_backup(world: Simulation, health: Health) -> None:
     start_cluster(world)
     world.user.back_up("a-manual")

@@ -84,3 +84,11 @@ def test_provisioning_is_progress_unless_the_class_is_missing(cause: str, first_
     events = warning("ProvisioningFailed", cause, "PersistentVolumeClaim")
     problems = (diagnose_claim(claim, events, now) for now in (SLOW, OVERDUE))
     assert [problem.reason for problem in problems if problem] == [first_reason, "VolumeUnavailable"]
+
+
+@pytest.mark.parametrize(("spec", "is_reported"), [({}, True), ({"storageClassName": "slow"}, False)])
+def test_missing_default_storage_class_is_named(spec: Manifest, is_reported: bool) -> None:
+    claim = Claim({"metadata": METADATA, "spec": spec, "status": {"phase": "Pending"}})
+    assert diagnose_claim(claim, (), NOW + timedelta(seconds=20)) is None
+    problem = diagnose_claim(claim, (), SLOW)
+    assert (problem is not None and "has no StorageClass" in problem.message) == is_reported

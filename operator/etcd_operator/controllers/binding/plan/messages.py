@@ -38,10 +38,11 @@ def cluster_status_hint(observed: Observation) -> str:
 def waiting_reason(pod: Pod) -> str:
     """Return why a pod cannot start or an agent restarts, as a message suffix in parentheses. Otherwise return ""."""
     for container in pod.containers:
-        report = parse_result(container.last_exit.message) if container.last_exit else None
-        if isinstance(report, Failed):
-            return f" (last attempt: {report.message.removesuffix('.')})"
         waiting = container.waiting
+        has_other_obstacle = waiting and container.is_stuck and waiting.reason != "CrashLoopBackOff"
+        report = parse_result(container.last_exit.message) if container.last_exit else None
+        if isinstance(report, Failed) and not has_other_obstacle:
+            return f" (last attempt: {report.message.removesuffix('.')})"
         if waiting and container.is_stuck:
             return f" ({waiting.reason}: {waiting.message})" if waiting.message else f" ({waiting.reason})"
     scheduled = pod.condition("PodScheduled")

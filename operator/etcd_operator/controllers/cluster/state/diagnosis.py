@@ -14,6 +14,8 @@ from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent
 from etcd_operator.core.problem import Problem, sentences
 
+#: Kubernetes tries every 15 seconds to bind a claim to an existing volume.
+STATIC_BINDING_TIMEOUT = timedelta(seconds=30)
 #: The kubelet's waiting reasons for an unavailable image (from its image and container managers).
 IMAGE_REASONS = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"}
 #: The kubelet's waiting reasons for a container that cannot be created from its spec.
@@ -96,6 +98,14 @@ def diagnose_claim(claim: Claim, events: tuple[WarningEvent, ...], now: datetime
             return member_problem(
                 Reason.VOLUME_UNAVAILABLE, f"PersistentVolumeClaim {name} is not bound: {event.message}"
             )
+    # Kubernetes reports this only in a Normal event.
+    has_source = claim.spec.get("storageClassName") or claim.spec.get("volumeName")
+    if not has_source and claim.age(now) > STATIC_BINDING_TIMEOUT:
+        return member_problem(
+            Reason.VOLUME_UNAVAILABLE,
+            f"PersistentVolumeClaim {name} has no StorageClass, and no PersistentVolume matches it. Mark a StorageClass"
+            " as the default, or set spec.storage.storageClassName.",
+        )
     return None
 
 

@@ -132,7 +132,9 @@ def test_provisioning_failure_is_diagnosed() -> None:
         "PersistentVolumeClaim data-a-1 is not bound: no class.",
     )
     assert diagnose_claim(Claim(claim(make_applied(), "a-1")), WARNING_EVENTS, NOW) is None
-    assert diagnose_claim(Claim(claim(make_applied(), "a-2", phase="Pending")), WARNING_EVENTS, NOW) is None
+    without_warning = claim(make_applied(), "a-2", phase="Pending")
+    without_warning["spec"]["storageClassName"] = "standard"
+    assert diagnose_claim(Claim(without_warning), WARNING_EVENTS, NOW) is None
 
 
 def test_rejected_pods_are_diagnosed() -> None:

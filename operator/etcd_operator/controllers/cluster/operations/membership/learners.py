@@ -24,8 +24,10 @@ def is_stuck_learner(state: ClusterState, member: MemberState) -> bool:
         return False
     if member.pod is None and (since := state.observed.pods_missing_since):
         return member.cannot_start or state.observed.at - since >= POD_CREATION_TIMEOUT
-    if (member.cannot_start and member.lasting_problem) or member.pod is None:
+    if member.pod is None:
         return member.cannot_start
+    if member.cannot_start and member.lasting_problem:
+        return True
     if member.pod.is_terminating:
         return is_termination_overdue(member.pod, state.observed.at)
     if state.applied.member_record(member.name).joining and member.pod.annotations.get(BOOTSTRAP_GUARD):
