@@ -59,26 +59,30 @@ def _wait_until_bound(demo: DemoContext) -> None:
 def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
     """Create and back up a namespace in the bound API server, delete it, and bring it back."""
     backup = time.strftime("demo-%Y%m%d-%H%M%S")
-    with _connect(demo, server) as guest:
 
-        def kubectl(*arguments: str, must_fail: bool = False) -> None:
-            demo.screen.command(shlex.join(["kubectl", "--context=hosted", *arguments]))
-            result = guest.try_kubectl("--context=hosted", *arguments, timeout=READY_TIMEOUT_SECONDS)
-            demo.screen.output(result.stdout + result.stderr)
-            if bool(result.returncode) != must_fail:
-                raise DemoError(f"kubectl {arguments[0]} ended with the exit code {result.returncode}.")
+    def try_kubectl(*arguments: str) -> subprocess.CompletedProcess[str]:
+        # Each command gets its own port, because a reset connection can end `kubectl port-forward`.
+        with _connect(demo, server) as guest:
+            return guest.try_kubectl(*arguments, timeout=READY_TIMEOUT_SECONDS)
 
-        demo.screen.heading("7. Create a namespace in that API server, and take a backup")
-        if guest.try_kubectl("get", "namespace", "shop").returncode:
-            kubectl("create", "namespace", "shop")
-            kubectl("create", "configmap", "prices", "-n", "shop", "--from-literal=book=42 EUR")
-        demo.cluster.apply(CLAIM, namespace=NAMESPACE)
-        demo.plugin("backup", demo.etcd, f"--name={backup}", "--claim=backups", "--wait")
-        demo.screen.heading("8. Delete the namespace, and bring it back while the API server keeps running")
-        kubectl("delete", "namespace", "shop")
-        kubectl("get", "namespace", "shop", must_fail=True)
-        demo.plugin("undelete", demo.etcd, "--kube-namespace=shop", f"--from={backup}", "--yes")
-        kubectl("get", "configmap", "prices", "-n", "shop", "--output=jsonpath={.data.book}")
+    def kubectl(*arguments: str, must_fail: bool = False) -> None:
+        demo.screen.command(shlex.join(["kubectl", "--context=hosted", *arguments]))
+        result = try_kubectl("--context=hosted", *arguments)
+        demo.screen.output(result.stdout + result.stderr)
+        if bool(result.returncode) != must_fail:
+            raise DemoError(f"kubectl {arguments[0]} ended with the exit code {result.returncode}.")
+
+    demo.screen.heading("7. Create a namespace in that API server, and take a backup")
+    if try_kubectl("get", "namespace", "shop").returncode:
+        kubectl("create", "namespace", "shop")
+        kubectl("create", "configmap", "prices", "-n", "shop", "--from-literal=book=42 EUR")
+    demo.cluster.apply(CLAIM, namespace=NAMESPACE)
+    demo.plugin("backup", demo.etcd, f"--name={backup}", "--claim=backups", "--wait")
+    demo.screen.heading("8. Delete the namespace, and bring it back while the API server keeps running")
+    kubectl("delete", "namespace", "shop")
+    kubectl("get", "namespace", "shop", must_fail=True)
+    demo.plugin("undelete", demo.etcd, "--kube-namespace=shop", f"--from={backup}", "--yes")
+    kubectl("get", "configmap", "prices", "-n", "shop", "--output=jsonpath={.data.book}")
 
 
 @contextmanager
@@ -88,14 +92,16 @@ def _connect(demo: DemoContext, server: HostedApiServer) -> Iterator[kube.Cluste
     command = ["kubectl", "--kubeconfig", str(demo.cluster.kubeconfig), *forward]
     with (
         tempfile.TemporaryDirectory() as folder,
-        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process,
+        subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        ) as process,
     ):
         try:
             assert process.stdout is not None
             first_line = process.stdout.readline()
             address = re.search(r"127\.0\.0\.1:\d+", first_line)
             if address is None:
-                raise DemoError("Cannot forward a port to the API server. The output of kubectl is above.")
+                raise DemoError(f"Cannot forward a port to the API server: {process.communicate(timeout=10)[1]}")
             kubeconfig = Path(folder) / "kubeconfig"
             kubeconfig.write_text(server.kubeconfig(f"https://{address[0]}"))
             yield kube.Cluster(kubeconfig)
