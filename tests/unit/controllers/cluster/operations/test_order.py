@@ -280,6 +280,25 @@ def test_abandoned_bootstrap_is_cleaned_up_without_another_restart() -> None:
     assert first.uid == "uid-StatefulSet-a"
 
 
+@pytest.mark.parametrize(
+    ("fields", "is_deleted"),
+    [
+        ({}, True),
+        ({"storageClassName": None}, False),
+        ({"volumeName": "v"}, False),
+        ({"dataSource": {"name": "s"}}, False),
+    ],
+)
+def test_claim_that_the_abandoned_stateful_set_recreated_is_deleted(
+    fields: dict[str, object], is_deleted: bool
+) -> None:
+    recreated = claim(BOOTSTRAPPING_CLUSTER, "a-1", phase="Pending")
+    recreated["spec"] |= {"storageClassName": "typo", **fields}
+    observed = with_object(stuck(1), "claims", recreated)
+    observed = replace(observed, objects=replace(observed.objects, stateful_sets={}))
+    assert ("PersistentVolumeClaim data-a-1" in deleted_objects(plan_for(observed))) == is_deleted
+
+
 def test_recorded_cluster_never_bootstraps_again() -> None:
     for observed in (
         with_spec(observation(), members=5),

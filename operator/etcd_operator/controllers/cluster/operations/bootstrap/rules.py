@@ -17,6 +17,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import read_cluster
 from etcd_operator.core.continuous.replay_pod import delete_replay_pod
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.views import Claim
 from etcd_operator.core.problem import sentences
 
 #: How long all members may run without a leader. etcd normally elects one within seconds of the last start.
@@ -102,7 +103,7 @@ def remove_abandoned_members(state: ClusterState) -> Plan | None:
         return None
     record = read_cluster_record(live)
     if live is None or (record is not None and record.bootstrap_id == applied.bootstrap_id):
-        return _remove_abandoned_pods(state)
+        return _remove_abandoned_pods(state) or _remove_recreated_claims(state)
     if record is None:  # The annotation was removed externally. The next apply restores it.
         return None
     steps: list[Step] = [
@@ -110,10 +111,30 @@ def remove_abandoned_members(state: ClusterState) -> Plan | None:
     ]
     steps += [
         Delete.of(claim, "The cluster never started and is being created again. This claim has no volume.")
-        for claim in observed.objects.claims.values()
-        if claim.phase == "Pending" and not claim.volume_name and not claim.is_terminating
+        for claim in _claims_without_volume(state)
     ]
     return Plan(steps=tuple(steps))
+
+
+def _claims_without_volume(state: ClusterState) -> list[Claim]:
+    claims = state.observed.objects.claims.values()
+    return [claim for claim in claims if claim.phase == "Pending" and not (claim.volume_name or claim.is_terminating)]
+
+
+def _remove_recreated_claims(state: ClusterState) -> Plan | None:
+    """Delete unbound claims of another StorageClass before the StatefulSet is created.
+
+    The controller of the previous StatefulSet can recreate a claim before it notices the StatefulSet's deletion.
+    """
+    # For an initial backup, the operator creates the claims itself.
+    if state.observed.stateful_set or not state.initialized or state.applied.awaits_backup:
+        return None
+    return Plan.if_any(
+        Delete.of(claim, "The cluster never started. This claim has no volume, and is from an earlier spec.")
+        for claim in _claims_without_volume(state)
+        if claim.spec.get("storageClassName") != state.applied.spec.storage.storage_class_name
+        if not claim.spec.keys() & {"dataSource", "dataSourceRef", "selector"}  # The user has prepared such a claim.
+    )
 
 
 def _remove_abandoned_pods(state: ClusterState) -> Plan | None:
