@@ -40,6 +40,7 @@ def warning(reason: str, message: str = "the cause", kind: str = "Pod") -> tuple
         ("FailedCreatePodSandBox", "failed to assign an IP address"),
         ("NetworkNotReady", "cni plugin not initialized"),
         ("FailedScheduling", "pod has unbound immediate PersistentVolumeClaims"),
+        ("FailedScheduling", 'persistentvolumeclaim "data-a-0" not found'),
         ("FailedScheduling", "waiting for ephemeral volume controller"),
         ("FailedScheduling", 'running PreBind plugin "VolumeBinding": the object has been modified'),
     ],
@@ -92,3 +93,10 @@ def test_missing_default_storage_class_is_named(spec: Manifest, is_reported: boo
     assert diagnose_claim(claim, (), NOW + timedelta(seconds=20)) is None
     problem = diagnose_claim(claim, (), SLOW)
     assert (problem is not None and "has no StorageClass" in problem.message) == is_reported
+
+
+def test_helper_pod_names_the_claim_that_is_not_bound() -> None:
+    raw = unscheduled_pod("pod has unbound immediate PersistentVolumeClaims").raw
+    pod = Pod({**raw, "spec": {"volumes": [{"name": "store", "persistentVolumeClaim": {"claimName": "backups"}}]}})
+    assert "`kubectl describe pvc backups`" in describe_setup(pod, (), SLOW)
+    assert "`kubectl describe pvc backups`" in describe_start_problem(pod, (), OVERDUE)

@@ -10,7 +10,13 @@ from datetime import datetime, timedelta
 
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded, parse_result
 from etcd_operator.core.kube.names import TASK_CONTAINERS
-from etcd_operator.core.kube.pod_setup import describe_setup, find_pod_warning, is_setup_overdue, setup_time
+from etcd_operator.core.kube.pod_setup import (
+    describe_setup,
+    find_pod_warning,
+    is_setup_overdue,
+    setup_time,
+    unbound_claim_hint,
+)
 from etcd_operator.core.kube.views import ContainerState, ContainerStatus, Pod
 from etcd_operator.core.kube.warning_events import WARNING_GRACE_PERIOD, WarningEvent
 from etcd_operator.core.problem import sentences
@@ -179,5 +185,7 @@ def _waiting_message(pod: Pod) -> str:
         return sentences(f"Container {status.name} cannot start: {cause}")
     scheduled = pod.condition("PodScheduled")
     if scheduled.status == "False":
-        return sentences(f"The pod cannot be scheduled: {scheduled.message or scheduled.reason}")
+        return sentences(
+            f"The pod cannot be scheduled: {scheduled.message or scheduled.reason}", unbound_claim_hint(pod)
+        )
     return ""

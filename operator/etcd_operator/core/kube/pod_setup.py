@@ -47,8 +47,11 @@ def describe_setup(pod: Pod | None, events: Iterable[WarningEvent], now: datetim
         return ""
     scheduled = pod.condition("PodScheduled")
     if scheduled.status == "False":
-        awaits_volume = _AWAITS_VOLUME.search(scheduled.message)
-        return sentences(f"Pod {pod.name} is waiting for its volume: {scheduled.message}") if awaits_volume else ""
+        # A StatefulSet creates the claim just before the pod, and the scheduler may see them in the other order.
+        is_claim_unseen = f'-{pod.name}" not found' in scheduled.message
+        if not (is_claim_unseen or _AWAITS_VOLUME.search(scheduled.message)):
+            return ""
+        return sentences(f"Pod {pod.name} is waiting for its volume: {scheduled.message}", unbound_claim_hint(pod))
     if pod.age(now) <= WARNING_GRACE_PERIOD:
         return ""
     event = find_pod_warning(events, pod)
@@ -57,6 +60,15 @@ def describe_setup(pod: Pod | None, events: Iterable[WarningEvent], now: datetim
     if event is None and pod.condition(_SETUP_CONDITION).status == "False":
         return f"Pod {pod.name} is waiting for its volumes, network or images."
     return ""
+
+
+def unbound_claim_hint(pod: Pod) -> str:
+    """Return the command that shows why the pod's claims are not bound, or "". The scheduler names no claim."""
+    sources = (volume.get("persistentVolumeClaim") for volume in pod.spec.get("volumes") or ())
+    claims = " ".join(source["claimName"] for source in sources if source)
+    if not claims or "unbound immediate" not in pod.condition("PodScheduled").message:
+        return ""
+    return f"If this lasts, run `kubectl describe pvc {claims}`, and check the StorageClass."
 
 
 def is_setup_overdue(pod: Pod, now: datetime) -> bool:
