@@ -114,7 +114,7 @@ def _install_operator(demo: DemoContext, image: str) -> None:
 def _wait_for_operator(demo: DemoContext, image: str) -> None:
     """Print the state of the operator's pods until all are ready. Raises `DemoError` if they keep failing."""
     printed: set[str] = set()
-    hint = f"Run `kubectl logs -n {OPERATOR} deployment/{OPERATOR}`."
+    hint = f"Run `kubectl logs -n {OPERATOR} -l {OPERATOR_LABELS} --prefix`."
     last_healthy_at = time.monotonic()
     for _ in demo.poll("the operator", hint=hint):
         deployment = demo.get("deployment", OPERATOR, "-n", OPERATOR)

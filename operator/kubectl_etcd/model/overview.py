@@ -12,7 +12,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.resource import DEFAULT_SHARD
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.kube.conditions import as_json, find_condition
+from etcd_operator.core.kube.conditions import STALE_REASONS, as_json, find_condition
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, OPERATOR_SHARD_LABEL, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
@@ -85,6 +85,8 @@ def stale_reasons(overview: Overview) -> list[str]:
     reasons = []
     if problem := _operator_problem(overview):
         reasons.append(problem)
+    if any(condition.reason in STALE_REASONS for condition in cluster.status.conditions):
+        reasons.append("The operator cannot reconcile the cluster.")
     if cluster.status.observed_generation != cluster.metadata.generation:
         reasons.append("The operator has not processed the current spec.")
     if overview.pods is not None and cluster.status.phase in ("Ready", "Degraded", "Paused", "Blocked"):

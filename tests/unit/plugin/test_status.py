@@ -24,6 +24,14 @@ HEALTHY = Overview(
     bindings=[],
     operators=[Workload({"status": {"readyReplicas": 1}})],
 )
+RECONCILE_FAILED = {
+    "type": "Ready",
+    "status": "Unknown",
+    "reason": "ReconcileFailed",
+    "message": "",
+    "observedGeneration": 1,
+    "lastTransitionTime": "2026-01-01T00:00:00Z",
+}
 IN_SHARD_A = {"name": "a", "state": "Active"}
 
 
@@ -96,6 +104,7 @@ def test_healthy_cluster() -> None:
         ({"operators": [operator("default", ready=0), operator("a")]}, "No operator pod of shard default is ready."),
         ({"cluster": cluster(shard={"name": "a", "state": "Released"})}, "has left shard a"),
         ({"cluster": cluster(observedGeneration=0)}, "has not processed the current spec"),
+        ({"cluster": cluster(conditions=[RECONCILE_FAILED])}, "The operator cannot reconcile the cluster."),
         ({"pods": pods()[:2]}, "have no ready pod: a-2."),
     ],
 )

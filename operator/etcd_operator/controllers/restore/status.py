@@ -6,7 +6,7 @@ from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
+from etcd_operator.core.kube.conditions import STALE_REASONS, ConditionState, conditions, find_condition
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 
@@ -47,6 +47,9 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         phase = reason = progress.phase if progress else "Pending"
         message = _progress_message(observed, snapshot)
         is_blocked = bool(progress and progress.error)
+        if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
+            message = failure
+            is_blocked = True
     source = None if phase == "Skipped" else _source(observed)
     return EtcdRestoreStatus(
         observed_generation=observed.restore.metadata.generation,
@@ -136,6 +139,14 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
     if previous.completed_at:
         return "Completed"
     return "Failed" if previous.source else "Skipped"  # A skipped restore never selects a backup.
+
+
+def _cluster_failure(observed: Observation) -> str:
+    """Return why the progress in the EtcdCluster's status is out of date, or "" if it is current."""
+    ready = find_condition(observed.cluster.status.conditions, "Ready") if observed.cluster else None
+    if ready is None or ready.reason not in STALE_REASONS:
+        return ""
+    return f"EtcdCluster {observed.cluster_name} is blocked: {ready.message}"
 
 
 def _progress_message(observed: Observation, snapshot: str | None) -> str:
