@@ -54,13 +54,29 @@ def _use_existing_cluster(options: argparse.Namespace, screen: Screen) -> DemoCo
     screen.output(CLUSTER_CHANGES.format(kubectl=kubectl))
     # The user's operator may manage real data. Another image would restart its clusters, and a second operator would
     # change the same members.
-    if installed and (not all(map(_is_from_demo, installed)) or _has_other_etcd_clusters(demo)):
-        namespace = installed[0]["metadata"]["namespace"]
+    if not all(map(_is_from_demo, installed)) or _has_other_etcd_clusters(demo):
+        namespace = find_ready_operator(installed)["metadata"]["namespace"]
         screen.remark(f"The demo uses the operator in the namespace {namespace}, and ignores --image.")
         return demo
     screen.output(OPERATOR_CHANGES.format(kubectl=kubectl))
     _install_operator(demo, options.image)
     return demo
+
+
+def find_ready_operator(deployments: list[kube.Manifest]) -> kube.Manifest:
+    """Return the first of the user's operators that has a ready replica. Raises `DemoError` if there is none."""
+    if not deployments:
+        raise DemoError(
+            "The cluster has EtcdClusters but no operator, and the demo's operator could restart their members. "
+            "Install the operator yourself, or use another cluster."
+        )
+    for deployment in deployments:
+        if deployment["status"].get("readyReplicas"):
+            return deployment
+    raise DemoError(
+        "The installed operator has no ready pod, and the demo does not replace it. "
+        f"To find the cause, run `kubectl describe pods --all-namespaces -l {OPERATOR_LABELS}`."
+    )
 
 
 def _is_from_demo(deployment: kube.Manifest) -> bool:
@@ -69,6 +85,8 @@ def _is_from_demo(deployment: kube.Manifest) -> bool:
 
 
 def _has_other_etcd_clusters(demo: DemoContext) -> bool:
+    if not demo.get("crd", "etcdclusters.externaletcd.io"):
+        return False
     clusters = demo.list("etcdclusters.externaletcd.io", "--all-namespaces")
     return any(cluster["metadata"]["namespace"] != NAMESPACE for cluster in clusters)
 

@@ -16,6 +16,8 @@ import yaml
 from devtools import environment, kube
 from devtools.bench import baseline, lifecycle, main, proxy, steady_state
 from devtools.demo import main as demo
+from devtools.demo.context import DemoError
+from devtools.demo.install import find_ready_operator
 from devtools.project import ROOT
 from devtools.timeouts import Ticks, calculate_timeout_factor
 
@@ -307,3 +309,13 @@ def test_etcdctl_pod_uses_cluster_name() -> None:
     assert {"name": "orders-client", "key": "endpoints"} in [
         variable.get("valueFrom", {}).get("secretKeyRef") for variable in container["env"]
     ]
+
+
+def test_demo_does_not_wait_for_an_operator_that_is_missing_or_broken() -> None:
+    broken = {"status": {"replicas": 2}}
+    ready = {"status": {"readyReplicas": 1}}
+    assert find_ready_operator([broken, ready]) is ready
+    with pytest.raises(DemoError, match="no ready pod"):
+        find_ready_operator([broken])
+    with pytest.raises(DemoError, match="but no operator"):
+        find_ready_operator([])
