@@ -41,6 +41,7 @@ def warning(reason: str, message: str = "the cause", kind: str = "Pod") -> tuple
         ("NetworkNotReady", "cni plugin not initialized"),
         ("FailedScheduling", "pod has unbound immediate PersistentVolumeClaims"),
         ("FailedScheduling", 'persistentvolumeclaim "data-a-0" not found'),
+        ("FailedScheduling", 'persistentvolumeclaim "data-a-0" is being deleted'),
         ("FailedScheduling", "waiting for ephemeral volume controller"),
         ("FailedScheduling", 'running PreBind plugin "VolumeBinding": the object has been modified'),
     ],

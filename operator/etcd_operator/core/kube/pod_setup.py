@@ -47,8 +47,8 @@ def describe_setup(pod: Pod | None, events: Iterable[WarningEvent], now: datetim
         return ""
     scheduled = pod.condition("PodScheduled")
     if scheduled.status == "False":
-        # A StatefulSet creates the claim just before the pod, and the scheduler may see them in the other order.
-        is_claim_unseen = f'-{pod.name}" not found' in scheduled.message
+        # A StatefulSet creates or recreates the claim just before the pod. The scheduler may see the pod first.
+        is_claim_unseen = re.search(rf'-{re.escape(pod.name)}" (not found|is being deleted)', scheduled.message)
         if not (is_claim_unseen or _AWAITS_VOLUME.search(scheduled.message)):
             return ""
         return sentences(f"Pod {pod.name} is waiting for its volume: {scheduled.message}", unbound_claim_hint(pod))
