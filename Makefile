@@ -5,8 +5,9 @@ IMG ?= external-etcd-operator:0.1.0
 PLATFORM ?= $(if $(findstring /,$(filter-out localhost%,$(IMG))),linux/amd64)
 CONTAINER_TOOL ?= docker
 KUBECTL ?= kubectl
+COVERAGE = hack/python -m coverage
 
-.PHONY: help demo test test-all lint fmt docs manifests docker-build docker-push deploy
+.PHONY: help demo test coverage lint fmt docs manifests docker-build docker-push deploy
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -14,11 +15,15 @@ help: ## List the targets.
 demo: ## Run the demo on a local cluster or on kind.
 	hack/demo
 
-test: ## Run the default test tier. ARGS selects layers or areas, for example ARGS=unit.
+test: ## Run hack/test. ARGS selects a tier, layers or areas, for example ARGS="all restore".
 	hack/test $(ARGS)
 
-test-all: ## Also run the slow tests, but not the platform tests. Accepts ARGS.
-	hack/test all $(ARGS)
+coverage: ## Show the branches that no unit or simulator test takes. ARGS goes to pytest, for example ARGS=tests/unit.
+	$(COVERAGE) erase
+	$(COVERAGE) run -m pytest -m "not slow" $(ARGS)
+	$(COVERAGE) combine --quiet
+	$(COVERAGE) report
+	$(COVERAGE) html
 
 lint: ## Check style, imports, generated files and types.
 	hack/test lint types

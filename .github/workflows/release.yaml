@@ -17,7 +17,7 @@ env:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     outputs:
       version: ${{ steps.version.outputs.version }}
     steps:
@@ -40,7 +40,7 @@ jobs:
           exit 1
         fi
     - run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
-    - run: sudo hack/test --no-skip
+    - run: sudo .ci/run
 
   image:
     needs: check
@@ -62,7 +62,7 @@ jobs:
     - name: Follow the documentation on kind with that image
       env:
         KIND_OPERATOR_IMAGE: external-etcd-operator:candidate
-      run: hack/test kind -- tests/kind/test_first_day.py --exitfirst
+      run: hack/test all kind -- tests/kind/test_first_day.py --exitfirst
     - name: Log in to the registry
       if: github.event_name == 'push'
       env:

@@ -34,12 +34,9 @@ jobs:
     - run: pytest
 
   test:
-    name: hack/test
+    name: hack/test and hack/test merge
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
-    env:
-      # Weekly and manual runs include the slow tests.
-      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'all' || '' }}
+    timeout-minutes: 90
     steps:
     - uses: actions/checkout@v5
       with:
@@ -47,10 +44,10 @@ jobs:
     - name: Install prerequisites
       run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
     - name: Run the tests as root, which the local cluster requires
-      run: sudo hack/test --no-skip ${TIER:+"$TIER"}
+      run: sudo .ci/run
 
   kind:
-    name: hack/test kind
+    name: hack/test all kind
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -58,17 +55,40 @@ jobs:
       with:
         persist-credentials: false
     # Without root, the tests cannot fall back to stand-in images.
-    - run: hack/test kind
+    - run: hack/test all kind
 
-  platforms:
-    name: hack/test platforms
+  all:
+    name: hack/test all ${{ matrix.area }}
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    # An area takes up to 45 minutes, after the programs and images are built.
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        area:
+        - access
+        - backup
+        - binding
+        - environments
+        - healing
+        - histories
+        - install
+        - kubeadm
+        - membership
+        - migration
+        - plugin
+        - restore
+        - runtime
+        - storage
+        - tls
+        - tooling
+        - undelete
+        - upgrade
     steps:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
     - name: Install prerequisites
       run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
-    - run: sudo hack/test --no-skip platforms
+    - run: sudo hack/test all ${{ matrix.area }}

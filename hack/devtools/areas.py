@@ -1,38 +1,45 @@
-"""Feature areas of the test suite. Each area is a pytest marker and an argument of `hack/test`."""
+"""Areas of the test suite. Each area is a pytest marker and an argument of `hack/test`.
 
-from pathlib import Path
+Each test file belongs to exactly one area. With its slow tests, an area should take at most 45 minutes on two cores.
+"""
 
-#: A test file belongs to every area that lists a word of its file name or of its directory's name.
+from functools import cache
+from pathlib import PurePath
+
+#: A test file belongs to the first area that lists a word of its path.
 KEYWORDS = {
-    "api": ("api", "bad_input", "spec", "deploy", "chart"),
-    "auth": ("auth",),
-    "backup": ("backup", "backups", "continuous", "encryption", "schedule", "snapshot", "save", "stream"),
-    "binding": ("binding", "bindings", "kubeadm", "apiserver", "api_server"),
-    "cli": ("plugin",),
-    "docs": ("docs",),
-    "healing": ("healing", "corruption", "partition", "quota"),
-    "linearizability": ("linearizability", "storm"),
-    "maintenance": ("defragmentation", "compaction", "quota", "usage"),
-    "membership": ("membership", "members", "member", "scale", "bootstrap", "create", "adoption"),
-    "migration": ("migration", "migrations", "migrate", "fence"),
-    "monitoring": ("monitoring", "metrics", "alerts"),
-    "network": ("network",),
-    "proxy": ("proxy", "gateway"),
-    "recovery": ("recovery", "commit"),
-    "restore": ("restore", "restorable", "import", "relay", "stage", "drill", "revision_bump", "undelete"),
-    "runtime": ("runtime", "kube", "main"),
-    "storage": ("storage", "claims", "memory", "ownership", "hibernation"),
-    "tls": ("tls", "pki", "certificate", "certificates", "ca", "handshake"),
-    "tooling": ("localcluster", "hack", "devtools", "demo", "e2e_framework"),
-    "upgrade": ("upgrade", "downgrade", "restart", "rollout", "admission"),
+    "kind": "first_day laptop",
+    "tooling": "hack devtools localcluster e2e_framework",
+    "histories": "random_histories state_machine operator_crashes operation_pairs promises simulator",
+    "migration": "migration migrate",
+    "kubeadm": "kubeadm apiserver",
+    "binding": "binding bindings overrides served_data target_objects",
+    "undelete": "undelete key_restore keyspace",
+    "plugin": "plugin",
+    "healing": "healing recovery corruption partition slow_members repairs bootstrap_guard datadir",
+    "restore": "restore import drill relay",
+    "backup": "backup backups continuous encryption schedule snapshot store stores",
+    "tls": "tls pki ca cas certificate certificates handshake",
+    "environments": "network locked_down pod_admission kubelet_timing arm64",
+    "access": "access auth users proxy gateway",
+    "upgrade": "upgrade downgrade restart rollout version_guard stored_formats",
+    "storage": "storage volume memory quota defragmentation compaction adoption ownership deletion hibernation",
+    "membership": "membership member members create bootstrap lifecycle scale storm linearizability",
+    "install": "install deploy api docs monitoring bad_input spec",
+    "runtime": "runtime main clients controllers core cluster product",
 }
-#: The area of all other files, so that the areas together cover the whole suite.
-DEFAULT_AREA = "core"
-AREAS = tuple(sorted([*KEYWORDS, DEFAULT_AREA]))
+AREAS = tuple(sorted(KEYWORDS))
 
 
-def areas_of(test_file: Path) -> list[str]:
-    """Return the areas of a test file. There is always at least one."""
-    name = f"_{test_file.parent.name}_{test_file.stem}_"
-    areas = [area for area, keywords in KEYWORDS.items() if any(f"_{keyword}_" in name for keyword in keywords)]
-    return areas or [DEFAULT_AREA]
+@cache
+def find_area(test_file: PurePath) -> str | None:
+    """Return the area of a test file, or None if its path has no keyword.
+
+    Args:
+        test_file: The path below the `tests` directory.
+    """
+    words = f"_{'_'.join(test_file.with_suffix('').parts)}_"
+    for area, keywords in KEYWORDS.items():
+        if any(f"_{keyword}_" in words for keyword in keywords.split()):
+            return area
+    return None

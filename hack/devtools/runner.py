@@ -1,8 +1,7 @@
 """`hack/test`: run the project's checks layer by layer.
 
-The default tier stops at the first layer that fails. The tiers `all` and `platforms` take long, so they report every
-failure. The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type
-check.
+The tiers `quick` and `merge` stop at the first layer that fails. `all` takes long, so it reports every failure.
+The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type check.
 """
 
 import argparse
@@ -11,16 +10,15 @@ import platform
 import subprocess
 import sys
 import time
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from xml.etree import ElementTree
 
-from devtools import environment, results
+from devtools import environment
 from devtools.areas import AREAS
 from devtools.project import ROOT
 from localcluster.build import debian
-from localcluster.build.cache import cache_dir, digest
 from localcluster.host import host_changes, prerequisites
 from localcluster.progress import Progress
 
@@ -37,43 +35,39 @@ STATIC_CHECKS = {
 #: Each is a directory of `tests`.
 TEST_LAYERS = ("unit", "model", "integration", "e2e")
 LAYERS = (*STATIC_CHECKS, *TEST_LAYERS)
-#: The directory of the tests with Docker and kind. They share nothing with the others, and run only if they are named.
-KIND_LAYER = "kind"
+#: The directory and the area of the tests with Docker and kind. They share nothing with the others.
+KIND = "kind"
 
 #: Each e2e worker has its own local cluster. With less than two cores for each, etcd's requests time out.
 E2E_WORKERS = 2 if (os.cpu_count() or 1) >= 4 else 1
 E2E_CLUSTER = "test"
-#: pytest-xdist options. `loadfile` keeps the tests of a file together, because they share servers or clusters.
-PARALLEL = {
-    "unit": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
-    "model": ["--numprocesses=auto", "--maxprocesses=8", "--dist=worksteal"],
+#: `loadfile` keeps the tests of a file together, because they share servers or clusters. A hanging test ends its
+#: process. If that is a worker, pytest still reports the earlier results, so even one e2e process is a worker.
+LAYER_OPTIONS = {
     "integration": ["--numprocesses=2", "--dist=loadfile"],
-    "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"] if E2E_WORKERS > 1 else [],
-    KIND_LAYER: ["--capture=no", "--exitfirst"],  # Each test needs the previous ones, and takes minutes.
+    "e2e": [f"--numprocesses={E2E_WORKERS}", "--dist=loadfile", "--no-loadscope-reorder"],
+    KIND: ["--capture=no", "--exitfirst"],  # Each test needs the previous ones, and takes minutes.
 }
 PYTEST = (sys.executable, "-m", "pytest")
 #: pytest's exit code when it selects no test.
 NO_TESTS_COLLECTED = 5
 
-#: The `pytest -m` expression of each tier.
-TIERS = {"default": "not slow", "all": "not platform", "platforms": "platform"}
-#: Changes to other paths, such as the documentation, do not outdate the results of a run.
-CODE_PATHS = ("operator", "crds", "deploy", "hack", "tests", "pyproject.toml", "constraints.txt", "Containerfile")
+#: The `pytest -m` expression of each tier. tests/conftest.py adds the markers.
+TIERS = {"quick": "quick", "merge": "merge and not slow", "all": ""}
+#: The directory in the checkout for the JUnit report of each layer's last run.
+REPORTS = Path("build/test-results")
 
 SOAK_MINUTES = 60.0
 #: Time that a soak may take beyond `--minutes`, to create the cluster, let it recover, and check the history.
 SOAK_MARGIN_SECONDS = 1200
 
 EXAMPLES = """examples:
-  hack/test                       the default tier
-  hack/test all                   also the slow tests and every crash point
-  hack/test all --resume          only the tests that failed or did not run last time
-  hack/test platforms             other versions, networks and controllers, and long variants
-  hack/test all --minutes 50      a part of a tier; continue it with --resume
-  hack/test all restore           one area, in all layers
-  hack/test all model tls         one area in one layer
-  hack/test unit -- -k quorum -x  pass arguments to pytest, which then runs in one process
-  hack/test kind                  follow the documentation with Docker and kind
+  hack/test                       lint, types and the quick tests
+  hack/test merge                 the other tests that must pass before a merge
+  hack/test all restore           every test of one area, including the slow ones
+  hack/test all model tls         the same in one layer
+  hack/test all kind              follow the documentation with Docker and kind
+  hack/test unit -- -k quorum -x  pass arguments to pytest
   hack/test soak --minutes 60     check linearizability under random faults
 """
 
@@ -91,8 +85,6 @@ class Options:
         keep: Whether the local clusters stay up after the run.
         may_skip: Whether a layer that this host cannot run is skipped. Otherwise it fails.
         keep_going: Whether the later layers run after a failure.
-        resume: Whether the tests that passed in the last run with this selection are left out.
-        stop_at: The Unix time after which no test starts, if any.
     """
 
     layers: Sequence[str]
@@ -103,18 +95,6 @@ class Options:
     keep: bool
     may_skip: bool
     keep_going: bool
-    resume: bool
-    stop_at: float | None
-
-    @property
-    def record(self) -> Path:
-        """The file with the results of the last run with this selection in this checkout."""
-        selection = digest(str(ROOT), *self.layers, self.markers, *self.arguments, str(self.variables))
-        return cache_dir() / "test-results" / f"{selection}.jsonl"
-
-    @property
-    def is_out_of_time(self) -> bool:
-        return self.stop_at is not None and time.time() > self.stop_at
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -159,14 +139,7 @@ def names_test_files(arguments: Sequence[str]) -> bool:
 def pytest_command(layer: str, options: Options) -> list[str]:
     """Return the pytest command that selects the layer's tests."""
     paths = [] if names_test_files(options.arguments) else [f"tests/{layer}"]
-    recording = ["-p", "devtools.results", f"--record={options.record}", f"--code={code_digest()}"]
-    time_limit = [] if options.stop_at is None else [f"--stop-at={options.stop_at}"]
-    return [*PYTEST, *recording, *time_limit, "-m", options.markers, *paths, *options.arguments]
-
-
-def code_digest() -> str:
-    """Identify the present content of the `CODE_PATHS`."""
-    return digest(*(ROOT / name for name in CODE_PATHS if (ROOT / name).exists()))
+    return [*PYTEST, "-m", options.markers, *paths, *options.arguments]
 
 
 def count_tests(layer: str, options: Options) -> int | None:
@@ -178,39 +151,41 @@ def count_tests(layer: str, options: Options) -> int | None:
     return sum("::" in line for line in result.stdout.splitlines())
 
 
-def run_pytest(layer: str, options: Options) -> Tally:
-    """Run the layer's tests, in parallel unless the user passed pytest arguments.
+def read_tally(report: Path) -> Tally:
+    """Count the results in a JUnit report. A missing report has none."""
+    tally = Tally()
+    cases = ElementTree.parse(report).iterfind(".//testcase[@name]") if report.exists() else ()
+    for case in cases:
+        outcomes = {child.tag for child in case}
+        if outcomes & {"failure", "error"}:
+            tally += Tally(failed=1)
+        elif "skipped" in outcomes:
+            tally += Tally(skipped=1)
+        else:
+            tally += Tally(passed=1)
+    return tally
 
-    pytest exits if a test hangs or crashes. With `keep_going`, it is started again for the remaining files.
-    """
-    start = len(results.read_results(options.record))
-    # pytest-xdist would repeat a hanging test in each new worker.
-    command = [*pytest_command(layer, options), f"--run-start={start}", "--max-worker-restart=0"]
+
+def run_pytest(layer: str, options: Options) -> Tally:
+    """Run the layer's tests. The user's pytest arguments replace the `LAYER_OPTIONS`."""
+    report = ROOT / REPORTS / f"{layer}.xml"
+    report.unlink(missing_ok=True)
+    command = [*pytest_command(layer, options), f"--junit-xml={report}"]
     if options.keep_going:
         command.append("--continue-on-collection-errors")
     if not options.arguments:
-        command += [*PARALLEL[layer], "--durations=10"]
-    reported: set[str] = set()
-    while True:
-        code = run(command)
-        attempted = results.read_latest(options.record, start=start)
-        fatal_tests = {result.test for result in attempted if result.outcome == "started"} - reported
-        for test in sorted(fatal_tests):
-            print(f"hack/test: pytest ended during {test}. The rest of its file did not run.", file=sys.stderr)
-        reported |= fatal_tests
-        if not (fatal_tests and options.keep_going):
-            break
-    counts = Counter(result.outcome for result in attempted)
-    tally = Tally(passed=counts["passed"], failed=counts["failed"] + counts["started"], skipped=counts["skipped"])
+        command += [*LAYER_OPTIONS.get(layer, ()), "--durations=10"]
+    code = run(command)
+    tally = read_tally(report)
     if code and not tally.failed:
-        # pytest found no tests, could not import a file, was interrupted, or rejected its arguments.
+        # pytest found no tests, crashed, was interrupted, or rejected its arguments.
         print(f"hack/test: pytest ended with exit code {code}", file=sys.stderr, flush=True)
         return tally + Tally(failed=1)
     return tally
 
 
 def e2e_cluster(worker: str | None) -> str:
-    """Return the name of a pytest-xdist worker's local cluster. `worker` is None without pytest-xdist."""
+    """Return the name of a pytest-xdist worker's local cluster. `worker` is None if one process runs all tests."""
     name = os.environ.get("E2E_CLUSTER", E2E_CLUSTER)
     return f"{name}-{worker}" if worker else name
 
@@ -248,11 +223,9 @@ def run_layer(layer: str, options: Options) -> Tally:
     """Run one layer, or report why it cannot run."""
     if layer in STATIC_CHECKS:
         return run_checks(*STATIC_CHECKS[layer])
-    if (options.filtered or options.resume) and count_tests(layer, options) == 0:
-        print("No test in this layer is left to run." if options.resume else "No test in this layer is selected.")
+    if options.filtered and count_tests(layer, options) == 0:
+        print("No test in this layer is selected.")
         return Tally()
-    if options.is_out_of_time:
-        return Tally(skipped=count_tests(layer, options) or 1)
     if problems := unmet_prerequisites(layer):
         print(f"The {layer} tests did NOT run.", *problems)
         if options.may_skip:
@@ -261,25 +234,8 @@ def run_layer(layer: str, options: Options) -> Tally:
     return run_e2e(options) if layer == "e2e" else run_pytest(layer, options)
 
 
-def open_record(options: Options) -> None:
-    """Start a new record of results, unless the run resumes."""
-    options.record.parent.mkdir(parents=True, exist_ok=True)
-    if not options.resume:
-        options.record.unlink(missing_ok=True)
-    results.drop_incomplete_line(options.record)
-    print(f"Recording results and durations in {options.record}.")
-
-
-def describe_all_parts(options: Options) -> str:
-    """Say how many tests have passed in all parts of a resumed run, and how many of them ran on other code."""
-    passed, code = results.read_passed(options.record).values(), code_digest()
-    outdated = sum(result.code != code for result in passed)
-    return f"In all parts, {len(passed)} tests have passed, {outdated} of them before the code last changed."
-
-
 def run_layers(options: Options) -> Tally:
-    """Run the layers. A run in which nothing passed is a failure, and so is one that ran out of time."""
-    open_record(options)
+    """Run the layers. A run in which nothing passed is a failure."""
     total = Tally()
     for layer in options.layers:
         print(f"--- {layer}", flush=True)
@@ -289,11 +245,8 @@ def run_layers(options: Options) -> Tally:
         total += tally
         if tally.failed and not options.keep_going:
             return total
-    if options.is_out_of_time and total.skipped:
-        print("hack/test: the time limit has passed. To run the remaining tests, add --resume.", file=sys.stderr)
-        return total + Tally(failed=1)
-    if not (total.passed or total.failed or (options.resume and results.read_passed(options.record))):
-        print("hack/test: no test ran. To include slow tests, use `hack/test all`.", file=sys.stderr)
+    if not (total.passed or total.failed):
+        print("hack/test: no test ran. To include slow tests, use `hack/test all AREA`.", file=sys.stderr)
         return total + Tally(failed=1)
     return total
 
@@ -302,17 +255,15 @@ def build_parser() -> argparse.ArgumentParser:
     """Return the parser for the arguments before `--`."""
     parser = argparse.ArgumentParser(
         prog="hack/test",
-        description="Run the project's checks layer by layer. The default tier stops at the first failed layer.",
+        description="Run the project's checks layer by layer.",
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    selectors = f"all; platforms; soak; kind; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
+    selectors = f"a tier ({', '.join(TIERS)}); soak; a layer ({', '.join(LAYERS)}); or an area ({', '.join(AREAS)})"
     parser.add_argument("selectors", nargs="*", metavar="SELECTOR", help=selectors)
     parser.add_argument("--keep", action="store_true", help="keep the local clusters of the e2e tests running")
-    parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a default layer")
-    parser.add_argument("--resume", action="store_true", help="leave out what passed in the last run of this command")
-    minutes = f"start no test after this time; for soak, its duration (default: {SOAK_MINUTES:g})"
-    parser.add_argument("--minutes", type=float, help=minutes)
+    parser.add_argument("--no-skip", action="store_true", help="fail if this host cannot run a layer")
+    parser.add_argument("--minutes", type=float, help=f"the duration of a soak (default: {SOAK_MINUTES:g})")
     parser.add_argument("--seed", help="repeat the faults of an earlier soak (default: random)")
     return parser
 
@@ -322,7 +273,22 @@ def marker_expression(tier: str, areas: Sequence[str]) -> str:
     terms = [TIERS[tier]]
     if areas:
         terms.append(f"({' or '.join(areas)})")
-    return " and ".join(terms)
+    return " and ".join(filter(None, terms))
+
+
+def find_selector_error(selectors: set[str]) -> str | None:
+    """Return why the selectors are invalid, if they are."""
+    if unknown := selectors - {"soak", *TIERS, *LAYERS, *AREAS}:
+        return f"unknown tier, layer or area: {', '.join(sorted(unknown))}. See --help."
+    if len(selectors & TIERS.keys()) > 1:
+        return "select only one tier"
+    if selectors == {"all"}:
+        return f"all areas together take about seven hours. Add one of them: {', '.join(AREAS)}"
+    if "soak" in selectors and len(selectors) > 1:
+        return "soak cannot be combined with other selectors"
+    if KIND in selectors and selectors != {"all", KIND}:
+        return "the tests with Docker and kind run alone. Use: hack/test all kind"
+    return None
 
 
 def parse(argv: Sequence[str]) -> Options:
@@ -332,36 +298,31 @@ def parse(argv: Sequence[str]) -> Options:
     parser = build_parser()
     flags = parser.parse_intermixed_args(argv[:separator])
     selectors = set(flags.selectors)
-    if unknown := selectors - {"all", "platforms", "soak", KIND_LAYER, *LAYERS, *AREAS}:
-        parser.error(f"unknown layer or area: {', '.join(sorted(unknown))}. See --help.")
-
-    if {"all", "platforms"} <= selectors:
-        parser.error("all and platforms are separate tiers. Run one after the other.")
+    if error := find_selector_error(selectors):
+        parser.error(error)
+    if "soak" not in selectors and (flags.minutes is not None or flags.seed):
+        parser.error("--minutes and --seed apply only to soak")
 
     variables = {}
-    stop_at = None if flags.minutes is None else time.time() + flags.minutes * 60
-    if selectors & {"all", "platforms"}:
+    if "all" in selectors:
         variables["MODEL_PROFILE"] = os.environ.get("MODEL_PROFILE", "full")
     if "soak" in selectors:
-        if len(selectors) > 1:
-            parser.error("soak cannot be combined with other selectors")
         selectors = {"all", "e2e"}
         minutes = flags.minutes or SOAK_MINUTES
-        stop_at = None
         time_limit = f"--override-ini=faulthandler_timeout={minutes * 60 + SOAK_MARGIN_SECONDS:.0f}"
         arguments = ["tests/e2e/faults/test_storm.py", "-s", time_limit, *arguments]
         variables["STORM_MINUTES"] = str(minutes)
         if flags.seed:
             variables["STORM_SEED"] = flags.seed
 
-    layers = [layer for layer in (*LAYERS, KIND_LAYER) if layer in selectors]
+    layers = [layer for layer in (*LAYERS, KIND) if layer in selectors]
     if names_test_files(arguments) and len(layers) != 1:
         parser.error(
             "a test path requires exactly one layer, for example: hack/test unit -- tests/unit/core/test_pki.py"
         )
     areas = [area for area in AREAS if area in selectors]
-    tier = next((tier for tier in TIERS if tier in selectors), "default")
-    filtered = bool(areas or arguments) or tier == "platforms"
+    tier = next((tier for tier in TIERS if tier in selectors), "quick")
+    filtered = bool(areas or arguments) or tier == "merge"
     return Options(
         layers=layers or (TEST_LAYERS if filtered else LAYERS),
         markers=marker_expression(tier, areas),
@@ -369,10 +330,8 @@ def parse(argv: Sequence[str]) -> Options:
         arguments=arguments,
         variables=variables,
         keep=flags.keep,
-        may_skip=tier == "default" and not (layers or flags.no_skip or flags.resume),
-        keep_going=tier != "default",
-        resume=flags.resume,
-        stop_at=stop_at,
+        may_skip=tier != "all" and not (layers or flags.no_skip),
+        keep_going=tier == "all",
     )
 
 
@@ -386,8 +345,6 @@ def main(argv: Sequence[str]) -> int:
         total = Tally(failed=1)
         print("hack/test: interrupted", file=sys.stderr, flush=True)
     sys.stderr.flush()
-    if options.resume:
-        print(describe_all_parts(options))
     print(total, flush=True)
     return 1 if total.failed else 0
 

@@ -29,34 +29,15 @@ from localcluster.cluster import Cluster as LocalCluster
 from localcluster.host.addresses import HOST
 from localcluster.progress import Progress
 
-#: These files run first, so that one worker does not run a long file at the end while the other is idle.
-LONGEST_FILES = (
-    "test_lifecycle.py",
-    "test_storm.py",
-    "test_certificates.py",
-    "test_binding.py",
-    "test_healing.py",
-    "test_membership.py",
-)
-
 
 def pytest_configure(config: pytest.Config) -> None:
     """Register the markers, because pytest rejects unknown ones."""
     config.addinivalue_line("markers", "e2e: requires a local cluster")
     config.addinivalue_line("markers", "alone: does not run concurrently with tests of other workers")
-    config.addinivalue_line("markers", "after_file(name): runs after that file, instead of waiting for time to pass")
-
-
-def _position(item: pytest.Item) -> int:
-    """Return the rank of the test's file, or that of the file which its `after_file` marker names."""
-    marker = item.get_closest_marker("after_file")
-    name = marker.args[0] if marker else item.path.name
-    return LONGEST_FILES.index(name) if name in LONGEST_FILES else len(LONGEST_FILES)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run the longest files first, and mark every test in this directory as `e2e`."""
-    items.sort(key=_position)
+    """Mark every test in this directory as `e2e`."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.e2e)
@@ -93,7 +74,8 @@ def run_lock(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
 @pytest.fixture(scope="session")
 def local() -> LocalCluster:
     """The local cluster: nodes that can be stopped and partitioned."""
-    name = runner.e2e_cluster(os.environ.get("PYTEST_XDIST_WORKER"))
+    is_parallel = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) > 1
+    name = runner.e2e_cluster(os.environ["PYTEST_XDIST_WORKER"] if is_parallel else None)
     return environment.local_cluster(name, environment.NODES, Progress())
 
 

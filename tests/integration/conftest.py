@@ -19,13 +19,13 @@ from localcluster import versions
     scope="session",
     params=[
         versions.KUBERNETES,
-        pytest.param(versions.OLDEST_KUBERNETES, marks=pytest.mark.platform),
-        pytest.param(versions.NEWEST_KUBERNETES, marks=pytest.mark.platform),
+        pytest.param(versions.OLDEST_KUBERNETES, marks=pytest.mark.slow),
+        pytest.param(versions.NEWEST_KUBERNETES, marks=pytest.mark.slow),
     ],
     ids="kubernetes-{}".format,
 )
 def kubernetes_version(request: pytest.FixtureRequest) -> str:
-    """Run a test on the default version and, in the platform tier, on both ends of the supported range."""
+    """Run a test on the default version and, as slow tests, on both ends of the supported range."""
     return str(request.param)
 
 

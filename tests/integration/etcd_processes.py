@@ -25,14 +25,14 @@ from etcd_operator.core.etcd.model import Endpoint, MemberList, MemberProbe, TLS
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca, issue
 
 NEWEST_ETCD_VERSION = "3.7.3"
-#: Test parameters. The older versions are platform tests, because each needs its own source build.
+#: Test parameters. The older versions are slow tests, because each needs its own source build.
 VERSIONS = (
     NEWEST_ETCD_VERSION,
-    *(pytest.param(version, marks=pytest.mark.platform) for version in ("3.6.16", "3.5.35")),
+    *(pytest.param(version, marks=pytest.mark.slow) for version in ("3.6.16", "3.5.35")),
 )
 #: The operator imports this version's data, but cannot configure it. Start it with flags instead of `LocalEtcd`.
 OLDEST_SOURCE_VERSION = "3.4.16"
-SOURCE_VERSIONS = (*VERSIONS, pytest.param(OLDEST_SOURCE_VERSION, marks=pytest.mark.platform))
+SOURCE_VERSIONS = (*VERSIONS, pytest.param(OLDEST_SOURCE_VERSION, marks=pytest.mark.slow))
 
 FAST_ELECTION_OPTIONS = Options(heartbeat_ms=50, election_ms=500)
 

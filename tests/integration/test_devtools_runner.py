@@ -1,7 +1,9 @@
 """hack/test: selection, counting, skipping and cleanup. Most tests run real pytest on a miniature project."""
 
 import os
+import re
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -9,11 +11,13 @@ from unittest import mock
 
 import pytest
 
-from devtools import environment, results, runner
-from devtools.areas import areas_of
+from devtools import environment, runner
+from devtools.areas import AREAS
 from devtools.project import ROOT
 from devtools.runner import Tally
 from localcluster.host import prerequisites
+
+pytestmark = pytest.mark.merge
 
 SAMPLED_TEST = """
 import pytest
@@ -22,25 +26,26 @@ import pytest
 @pytest.mark.parametrize("case", range(4))
 def test_case(case): ...
 """
-#: Each test appends its name to the file `ran`, and the second one fails until the file `fixed` exists.
-RESUMED_TESTS = """
-from pathlib import Path
+TIERED_TESTS = """
 import pytest
 
-@pytest.fixture(autouse=True)
-def log(request):
-    with open("ran", "a") as file:
-        print(request.node.name, file=file)
-
-def test_good(): ...
-def test_bad(): assert Path("fixed").exists()
+@pytest.mark.slow
+def test_slow(): ...
+def test_first(): ...
+def test_second(): ...
+@pytest.mark.merge
+def test_merge(): ...
+@pytest.mark.merge
+@pytest.mark.slow
+def test_both(): ...
 """
-#: Ends pytest as its time limit for a hanging test does, until the file `fixed` exists.
+#: The last test ends its process, as pytest's time limit for a hanging test does.
 FATAL_TEST = """
 import os
 
 def test_good(): ...
-def test_fatal(): os.path.exists("fixed") or os._exit(1)
+def test_bad(): assert 6 * 7 == 41
+def test_fatal(): os._exit(1)
 """
 #: The first test spoils a fixture, whose teardown then fails with the second test.
 SPOILED_FIXTURE = """
@@ -72,29 +77,91 @@ def project(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
     """Return the `tests` directory of an empty project that has the real pytest configuration."""
     for layer in runner.TEST_LAYERS:
         (tmp_path / "tests" / layer).mkdir(parents=True)
-        monkeypatch.setitem(runner.PARALLEL, layer, [])
+    (tmp_path / "tests/model/scenarios").mkdir()
+    monkeypatch.setenv("PYTEST_XDIST_AUTO_NUM_WORKERS", "0")
     for name in ("pyproject.toml", "tests/conftest.py"):
         shutil.copy(ROOT / name, tmp_path / name)
     (tmp_path / "hack").symlink_to(ROOT / "hack")
     monkeypatch.setattr(runner, "ROOT", tmp_path)
-    monkeypatch.setenv("EXTERNAL_ETCD_CACHE", str(tmp_path / "cache"))
     with mock.patch.dict(os.environ):
         yield tmp_path / "tests"
 
 
-@pytest.mark.parametrize(("argv", "count"), [([], 4), (["all"], 8), (["tls"], 2), (["all", "tls", "backup"], 4)])
-def test_tier_and_areas_select_tests(project: Path, argv: list[str], count: int) -> None:
+def run_pytest(project: Path, *arguments: str) -> str:
+    return subprocess.check_output([*runner.PYTEST, *arguments], cwd=project.parent, text=True, timeout=120)
+
+
+def collect(project: Path, *arguments: str) -> str:
+    """Return the names of the selected tests without their prefix, separated by spaces."""
+    return " ".join(re.findall(r"::test_(\w+)", run_pytest(project, "--collect-only", "-q", *arguments)))
+
+
+@pytest.mark.parametrize(
+    ("directory", "argv", "expected"),
+    [
+        ("unit", [], "first second"),
+        ("unit", ["merge"], "merge"),
+        ("model/scenarios", [], "first"),
+        ("model/scenarios", ["merge"], "second merge"),
+        ("model/scenarios", ["all", "tls"], "slow first second merge both"),
+    ],
+)
+def test_tier_selects_its_tests(project: Path, directory: str, argv: list[str], expected: str) -> None:
+    (project / directory / "test_pki.py").write_text(TIERED_TESTS)
+    assert collect(project, "-m", runner.parse(argv).markers) == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [([], "first"), (["-k", "second"], "second"), (["tests/model/scenarios/test_a.py"], "first second merge")],
+)
+def test_plain_pytest_includes_merge_tests_only_on_request(project: Path, arguments: list[str], expected: str) -> None:
+    (project / "model/scenarios/test_a.py").write_text(TIERED_TESTS)
+    assert collect(project, *arguments) == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_parallel"), [([], True), (["-s"], False), (["tests"], False), (["tests/unit/test_a.py"], False)]
+)
+def test_plain_pytest_starts_workers_only_for_independent_layers(
+    project: Path, arguments: list[str], is_parallel: bool
+) -> None:
+    os.environ["PYTEST_XDIST_AUTO_NUM_WORKERS"] = "2"
+    (project / "unit/test_a.py").write_text("def test_good(): ...")
+    assert ("2 workers" in run_pytest(project, *arguments)) == is_parallel
+
+
+@pytest.mark.parametrize(("argv", "count"), [([], 4), (["tls"], 2), (["all", "tls", "backup"], 4)])
+def test_areas_select_tests(project: Path, argv: list[str], count: int) -> None:
     (project / "unit/test_pki.py").write_text(SAMPLED_TEST)
     (project / "unit/test_other.py").write_text(SAMPLED_TEST)
     assert runner.count_tests("unit", runner.parse(argv)) == count
 
 
-@pytest.mark.parametrize(
-    ("name", "areas"),
-    [("test_backup_relay.py", ["backup", "restore"]), ("test_kubeadm.py", ["binding"]), ("test_new.py", ["core"])],
-)
-def test_areas_match_whole_words_of_the_file_name(name: str, areas: list[str]) -> None:
-    assert areas_of(Path(name)) == areas
+def test_each_test_of_this_project_is_in_exactly_one_area() -> None:
+    in_one_area = (" and not ".join([area, *(other for other in AREAS if other != area)]) for area in AREAS)
+    command = [*runner.PYTEST, "--collect-only", "-q", "tests", "-m", f"not ({' or '.join(in_one_area)})"]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=600, check=False)
+    assert result.returncode == runner.NO_TESTS_COLLECTED, f"See hack/devtools/areas.py.\n{result.stdout}"
+    assert "deselected" in result.stdout
+
+
+def test_hanging_e2e_test_does_not_hide_earlier_results(project: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    (project / "e2e/test_a.py").write_text(FATAL_TEST)
+    assert runner.run_pytest("e2e", runner.parse([])) == Tally(passed=1, failed=2)
+    assert "assert 6 * 7 == 41" in capfd.readouterr().out
+
+
+def test_crashed_run_does_not_count_the_results_of_the_previous_one(project: Path) -> None:
+    (project / "unit/test_a.py").write_text("def test_good(): ...")
+    assert runner.run_pytest("unit", runner.parse([])) == Tally(passed=1)
+    (project / "unit/test_a.py").write_text(FATAL_TEST)
+    assert runner.run_pytest("unit", runner.parse([])) == Tally(failed=1)
+
+
+def test_failed_teardown_fails_the_test(project: Path) -> None:
+    (project / "unit/test_a.py").write_text(SPOILED_FIXTURE)
+    assert runner.run_pytest("unit", runner.parse([])) == Tally(passed=1, failed=1)
 
 
 def test_run_stops_at_first_failed_layer_and_ends_with_summary(
@@ -106,12 +173,6 @@ def test_run_stops_at_first_failed_layer_and_ends_with_summary(
     assert capsys.readouterr().out.splitlines()[-1] == "2 passed, 1 failed, 0 skipped"
 
 
-@pytest.mark.parametrize(("tier", "count"), [([], 2), (["all"], 4), (["platforms"], 1)])
-def test_platform_tests_run_only_in_their_tier(project: Path, tier: list[str], count: int) -> None:
-    (project / "unit/test_a.py").write_text(SAMPLED_TEST + "@pytest.mark.platform\ndef test_platform(): ...")
-    assert runner.count_tests("unit", runner.parse(tier)) == count
-
-
 def test_full_tier_reports_the_failures_of_all_layers(project: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for layer in ("unit", "model"):
         (project / layer / "test_a.py").write_text("def test_failure(): assert False")
@@ -119,101 +180,10 @@ def test_full_tier_reports_the_failures_of_all_layers(project: Path, capsys: pyt
     assert capsys.readouterr().out.splitlines()[-1] == "0 passed, 2 failed, 0 skipped"
 
 
-@pytest.mark.parametrize(
-    ("header", "repeated"),
-    [("", ["test_bad"]), ("pytestmark = pytest.mark.journey", ["test_good", "test_bad"])],
-    ids=["independent tests", "journey"],
-)
-def test_resumed_run_repeats_only_what_has_not_passed(project: Path, header: str, repeated: list[str]) -> None:
-    (project / "unit/test_a.py").write_text(RESUMED_TESTS + header)
-    assert runner.main(["all", "unit"]) == 1
-    (project.parent / "ran").unlink()
-    (project.parent / "fixed").touch()
-    assert runner.main(["all", "unit", "--resume"]) == 0
-    assert runner.main(["all", "unit", "--resume"]) == 0
-    assert (project.parent / "ran").read_text().split() == repeated
-
-
-@pytest.mark.parametrize(("changed", "outdated"), [("README.md", 0), ("tests/support.py", 1)])
-def test_resumed_run_reports_results_from_other_code(
-    project: Path, capsys: pytest.CaptureFixture[str], changed: str, outdated: int
-) -> None:
-    (project / "unit/test_a.py").write_text("def test_good(): ...")
-    assert runner.main(["unit"]) == 0
-    (project.parent / changed).write_text("# changed")
-    assert runner.main(["unit", "--resume"]) == 0
-    assert f"1 tests have passed, {outdated} of them before" in capsys.readouterr().out.splitlines()[-2]
-
-
-@pytest.mark.parametrize("parallel", [[], runner.PARALLEL["integration"]], ids=["one process", "workers"])
-def test_full_tier_continues_after_a_test_that_ends_pytest(
-    project: Path, capsys: pytest.CaptureFixture[str], parallel: list[str]
-) -> None:
-    runner.PARALLEL["unit"] = parallel
-    (project / "unit/test_a.py").write_text(FATAL_TEST + "import pytest\npytestmark = pytest.mark.journey")
-    (project / "unit/test_b.py").write_text(RESUMED_TESTS)
-    assert runner.main(["all", "unit"]) == 1
-    output = capsys.readouterr()
-    assert output.out.splitlines()[-1] == "2 passed, 2 failed, 0 skipped"
-    assert "pytest ended during tests/unit/test_a.py::test_fatal" in output.err
-    assert (project.parent / "ran").read_text().split() == ["test_good", "test_bad"]
-
-
-def test_earlier_pass_does_not_count_after_the_test_ends_pytest(project: Path) -> None:
-    options = runner.parse(["all", "unit"])
-    (project / "unit/test_a.py").write_text(FATAL_TEST)
-    (project.parent / "fixed").touch()
-    assert runner.run_layers(options) == Tally(passed=2)
-    (project.parent / "fixed").unlink()
-    # The new step makes the journey run again.
-    journey = "import pytest\npytestmark = pytest.mark.journey\ndef test_new(): ..."
-    (project / "unit/test_a.py").write_text(FATAL_TEST + journey)
-    assert runner.main(["all", "unit", "--resume"]) == 1
-    assert list(results.read_passed(options.record)) == ["tests/unit/test_a.py::test_good"]
-
-
-def test_resumed_run_repeats_the_file_of_a_failed_teardown(project: Path) -> None:
-    (project / "unit/test_a.py").write_text(SPOILED_FIXTURE)
-    assert runner.main(["all", "unit"]) == 1
-    assert runner.main(["all", "unit", "--resume"]) == 1
-
-
-def test_run_is_resumed_after_it_was_killed_while_recording(project: Path) -> None:
-    (project / "unit/test_a.py").write_text("def test_first(): ...\ndef test_second(): ...")
-    options = runner.parse(["all", "unit", "--resume"])
-    assert runner.run_layers(options) == Tally(passed=2)
-    options.record.write_text(options.record.read_text()[:-10])
-    assert runner.run_layers(options) == Tally(passed=1)
-
-
-def test_results_of_another_simulator_profile_are_not_resumed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("MODEL_PROFILE", "short")
-    short_record = runner.parse(["all", "model"]).record
-    monkeypatch.delenv("MODEL_PROFILE")
-    assert runner.parse(["all", "model"]).record != short_record
-
-
 def test_import_error_does_not_hide_other_results_in_the_full_tier(project: Path) -> None:
     (project / "unit/test_a.py").write_text("import missing_module")
     (project / "unit/test_b.py").write_text("def test_good(): ...")
     assert runner.run_layers(runner.parse(["all", "unit"])) == Tally(passed=1, failed=1)
-
-
-def test_run_that_reaches_its_time_limit_fails_and_can_be_resumed(project: Path) -> None:
-    (project / "unit/test_a.py").write_text(RESUMED_TESTS)
-    (project.parent / "fixed").touch()
-    options = runner.parse(["all", "unit", "--minutes", "0"])
-    assert runner.run_layers(options) == Tally(failed=1, skipped=2)
-    assert runner.run_pytest("unit", options) == Tally(skipped=2)
-    assert runner.run_layers(runner.parse(["all", "unit", "--resume"])) == Tally(passed=2)
-
-
-def test_record_has_the_report_of_a_failed_test(project: Path) -> None:
-    (project / "unit/test_a.py").write_text("def test_bad():\n    print(6 * 7, 'pods')\n    assert 1 + 1 == 3")
-    assert runner.main(["unit"]) == 1
-    failure = results.read_results(runner.parse(["unit"]).record)[-1].failure
-    assert "assert 1 + 1 == 3" in failure
-    assert "42 pods" in failure
 
 
 def test_empty_layer_fails(project: Path) -> None:
@@ -231,12 +201,12 @@ def test_collection_error_is_not_mistaken_for_an_empty_selection(project: Path) 
 
 @pytest.mark.parametrize(
     ("argv", "expected"),
-    [([], Tally(skipped=2)), *(([word], Tally(failed=1)) for word in ("e2e", "--no-skip", "all", "--resume"))],
+    [([], Tally(skipped=2)), *((argv, Tally(failed=1)) for argv in (["e2e"], ["--no-skip"], ["all", "tls"]))],
 )
 def test_unavailable_layer_is_skipped_unless_required(
     project: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], argv: list[str], expected: Tally
 ) -> None:
-    (project / "e2e/test_a.py").write_text(SAMPLED_TEST)
+    (project / "e2e/test_pki.py").write_text(SAMPLED_TEST)
     monkeypatch.setattr(prerequisites, "problems", lambda: ["Root is required."])
     assert runner.run_layer("e2e", runner.parse(argv)) == expected
     assert "The e2e tests did NOT run. Root is required." in capsys.readouterr().out
@@ -292,7 +262,7 @@ def test_e2e_fails_if_a_cluster_does_not_start(monkeypatch: pytest.MonkeyPatch) 
 
 def test_only_the_full_tier_uses_the_full_simulator_profile(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("MODEL_PROFILE", raising=False)
-    assert runner.parse(["all"]).variables == {"MODEL_PROFILE": "full"}
+    assert runner.parse(["all", "tls"]).variables == {"MODEL_PROFILE": "full"}
     assert runner.parse([]).variables == {}
 
 
@@ -307,7 +277,16 @@ def test_time_limit_of_a_soak_exceeds_its_duration() -> None:
 
 
 @pytest.mark.parametrize(
-    "argv", [["soak", "e2e"], ["all", "platforms"], ["restor"], ["--", "tests/unit/core/test_pki.py"]]
+    "argv",
+    [
+        ["soak", "e2e"],
+        ["all"],
+        ["all", "merge"],
+        ["all", "kind", "tls"],
+        ["--minutes", "5"],
+        ["restor"],
+        ["--", "tests/unit/core/test_pki.py"],
+    ],
 )
 def test_invalid_selection_is_rejected(argv: list[str]) -> None:
     with pytest.raises(SystemExit):

@@ -16,6 +16,8 @@ from linearizability.clients import Answer, Clients, KeyClient
 from linearizability.history import Kind, Operation, Recorder
 from localcluster.progress import Progress
 
+pytestmark = pytest.mark.merge
+
 
 @pytest.fixture
 async def three(tmp_path: Path) -> AsyncIterator[LocalEtcd]:

@@ -20,7 +20,7 @@ from localcluster.build import programs
 from localcluster.progress import Progress
 from support.docs import code_blocks, section
 
-pytestmark = pytest.mark.journey
+pytestmark = pytest.mark.slow
 
 CLUSTERS = ("etcd-operator", "tenant-a")
 #: The shortest lifetime that the API allows. It stands for the default of 90 days.

@@ -4,7 +4,7 @@ import pytest
 
 from kind.workstation import Docker, Workstation
 
-pytestmark = pytest.mark.journey
+pytestmark = pytest.mark.slow
 
 CLUSTERS = ("etcd-demo",)
 KUBECONFIG = "~/.cache/external-etcd-operator/kind/etcd-demo.kubeconfig"

@@ -1,6 +1,6 @@
 """Simulator profiles, selected with the MODEL_PROFILE environment variable.
 
-`short` is the default, and the longer tiers use `full`. Both are deterministic. `soak` generates different
+`short` is the default, and `hack/test all` uses `full`. Both are deterministic. `soak` generates different
 histories in every run. A failure ends with a `reproduce_failure` line that repeats it.
 """
 

@@ -1,7 +1,7 @@
 """Records the behavior of the controllers in each simulator test, to show that a refactoring does not change it.
 
 `MODEL_RECORDING` names a directory. Each test writes one compressed file there, with one line for each write, event,
-status and requested delay. CONTRIBUTING.md explains how to compare two recordings.
+status and requested delay. tests/README.md explains how to compare two recordings.
 """
 
 import gzip

@@ -189,7 +189,6 @@ class TestMembersMode:
     def test_switch_from_the_proxy_loses_no_writes(self, hosted: HostedApiServer) -> None:
         check_switch(hosted, "Proxy", "Members")
 
-    @pytest.mark.platform
     def test_member_failures_are_tolerated(self, hosted: HostedApiServer) -> None:
         ensure_endpoints(hosted, "Members")
         with run_workload(hosted) as workload:
@@ -199,7 +198,6 @@ class TestMembersMode:
         workload.check_gap()
         workload.elections.check_leaders_unchanged()
 
-    @pytest.mark.platform
     def test_rotated_ca_reaches_all_api_servers(self, hosted: HostedApiServer) -> None:
         ensure_endpoints(hosted, "Members")
         with run_workload(hosted) as workload:
@@ -207,7 +205,6 @@ class TestMembersMode:
         workload.check()
         workload.elections.check_leaders_unchanged()
 
-    @pytest.mark.platform
     def test_api_servers_follow_scaling(self, hosted: HostedApiServer) -> None:
         ensure_endpoints(hosted, "Members")
         with run_workload(hosted) as workload:

@@ -148,7 +148,6 @@ def test_scaling_the_second_etcd_causes_no_outage(hosted: HostedApiServer) -> No
     binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
 
 
-@pytest.mark.platform
 def test_rotating_the_shared_ca_causes_no_outage(hosted: HostedApiServer) -> None:
     main, events, ca = etcd_of(hosted), events_etcd_of(hosted), new_ca()
     with expect_no_outage(hosted):

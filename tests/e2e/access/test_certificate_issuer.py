@@ -20,7 +20,7 @@ from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.pki.inspection import inspect, signed_by
 from support.fakes.issuers import hierarchy
 
-pytestmark = [pytest.mark.platform, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 CORP = {"mode": "Issuer", "issuerRef": {"name": "corp"}}
 

@@ -7,7 +7,6 @@ import asyncio
 import base64
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
@@ -108,7 +107,6 @@ def wait_until_rotation_due(certificate: bytes) -> None:
     threading.Event().wait((due - datetime.now(UTC)).total_seconds() - 10)
 
 
-@pytest.mark.platform
 def test_expiring_cas_are_rotated_under_load(etcd: Etcd) -> None:
     etcd.create(tls={"caDuration": "10m", "caRenewBefore": "9m", "client": {"rotationGracePeriod": "5s"}})
     etcd.put("kept", "yes")
@@ -141,7 +139,6 @@ def use_provided_ca(etcd: Etcd, side: str, secret: str) -> None:
     etcd.patch({"spec": {"tls": {side: {"mode": "Provided", "secretRef": {"name": secret}}}}})
 
 
-@pytest.mark.platform
 def test_provided_ca_replaces_generated_ca_under_load(etcd: Etcd) -> None:
     etcd.create(tls={"client": {"rotationGracePeriod": "5s"}})
     etcd.put("kept", "yes")
@@ -219,7 +216,6 @@ def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
     return etcd.cluster.kubectl("-n", namespace, "exec", name, "--", *ETCDCTL, *arguments).strip()
 
 
-@pytest.mark.platform
 def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) -> None:
     etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop, "not-there"]}])
     etcd.wait_condition(
@@ -302,27 +298,23 @@ def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, sho
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AgingCluster:
-    """A paused cluster, with its identity and its CA certificates by side from before the pause.
-
-    Closing `namespace` deletes it.
-    """
+    """A paused cluster, with its identity and its CA certificates by side from before the pause."""
 
     etcd: Etcd
     identity: object
     cas: dict[str, bytes]
-    namespace: ExitStack
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def aging(installed: Cluster) -> Iterator[AgingCluster]:
-    with ExitStack() as namespace:
-        etcd = Etcd(cluster=installed, namespace=namespace.enter_context(fresh_namespace(installed)), name="a")
+    with fresh_namespace(installed) as namespace:
+        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
         etcd.create(tls={"caDuration": "10m", "caRenewBefore": "5m"})
         etcd.put("kept", "yes")
         cas = {side: etcd.secret(f"{side}-ca")["tls.crt"] for side in ("client", "peer")}
         before = identity(etcd)
         etcd.patch({"spec": {"paused": True, "tls": {"caDuration": "1000h"}}})
-        yield AgingCluster(etcd=etcd, identity=before, cas=cas, namespace=namespace)
+        yield AgingCluster(etcd=etcd, identity=before, cas=cas)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -331,12 +323,8 @@ def start_aging_early(request: pytest.FixtureRequest) -> None:
         request.getfixturevalue("aging")
 
 
-@pytest.mark.after_file("test_binding.py")
-def test_cas_that_expired_while_paused_are_replaced_immediately(
-    aging: AgingCluster, request: pytest.FixtureRequest
-) -> None:
+def test_cas_that_expired_while_paused_are_replaced_immediately(aging: AgingCluster) -> None:
     """All TLS connections fail after expiry, so the operator must not wait for healthy members."""
-    request.addfinalizer(aging.namespace.close)
     etcd, before, old = aging.etcd, aging.identity, aging.cas
     expired = max(inspect(certificate).not_after for certificate in old.values())
     threading.Event().wait((expired - datetime.now(UTC)).total_seconds() + 5)

@@ -14,7 +14,7 @@ from localcluster.host.addresses import DNS_SERVICE
 from localcluster.host.network import NETNS_FOLDER
 from support.clients.patroni_leader import hold_leader_key
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 
 def cluster_network_prefix(local: LocalCluster, folder: Path) -> list[str]:

@@ -28,7 +28,7 @@ from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster
 from support.docs import code_blocks
 
-pytestmark = [pytest.mark.platform, pytest.mark.journey]
+pytestmark = pytest.mark.slow
 
 NAME = "tenant"
 HOW_TO = ROOT / "docs" / "content" / "how-to"

@@ -35,6 +35,8 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from localcluster.cluster import Cluster as LocalCluster
 
+pytestmark = pytest.mark.merge
+
 #: Number of idle watches, each with its own connection, and their timeout.
 WATCHES, WATCH_TIMEOUT = 1000, aiohttp.ClientTimeout(total=300)
 

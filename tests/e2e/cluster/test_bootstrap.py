@@ -80,13 +80,9 @@ STAGES_BY_FAULT = {
     "objects and status deleted": ("files-made", "pods-wanted", "all-pods-run", "recorded"),
     "everything at once": ("first-pod-runs", "all-pods-run", "recorded"),
 }
-#: "everything at once" includes these.
-PLATFORM_FAULTS = ("pods killed", "objects and status deleted")
 
 
-@pytest.mark.parametrize(
-    "fault", [pytest.param(name, marks=pytest.mark.platform if name in PLATFORM_FAULTS else ()) for name in FAULTS]
-)
+@pytest.mark.parametrize("fault", FAULTS)
 def test_interrupted_bootstrap_ends_in_healthy_cluster(
     cluster: Cluster, namespace: str, local: LocalCluster, fault: str
 ) -> None:

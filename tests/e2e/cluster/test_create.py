@@ -177,7 +177,7 @@ def test_single_member_cluster_serves_without_disruption_budget(etcd: Etcd) -> N
     assert etcd.read("greeting") == "hello"
 
 
-@pytest.mark.platform
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["3.6.16", "3.5.35"])
 def test_older_etcd_version_serves_requests(etcd: Etcd, version: str, old_etcd_images: None) -> None:
     status = etcd.create(version=version)["status"]

@@ -5,7 +5,7 @@ import pytest
 from e2e.framework.cluster import Etcd, identity
 from localcluster.cluster import Cluster as LocalCluster
 
-pytestmark = [pytest.mark.platform, pytest.mark.usefixtures("old_etcd_images")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("old_etcd_images")]
 
 OLD_IMAGE, NEW_IMAGE = "registry.k8s.io/etcd:3.6.16-0", "registry.k8s.io/etcd:3.7.3-0"
 

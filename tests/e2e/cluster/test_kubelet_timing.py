@@ -17,7 +17,7 @@ from e2e.framework.rotation import rotate, wait_rotated
 from e2e.framework.writers import run_writers
 from localcluster.cluster import Cluster as LocalCluster
 
-pytestmark = [pytest.mark.platform, pytest.mark.usefixtures("default_kubelet_timing")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("default_kubelet_timing")]
 
 #: The kubelet's defaults for the intervals at which it reads its inputs. The local cluster shortens them.
 DEFAULT_TIMING = {"syncFrequency": "1m0s", "fileCheckFrequency": "20s"}

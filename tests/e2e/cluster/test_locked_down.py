@@ -21,7 +21,7 @@ from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.kube.names import OLD_DATA
 from etcd_operator.core.kube.pod_security import restricted_container
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 #: The status must give the reason why a pod does not run within this time.
 REPORT_SECONDS = 15.0

@@ -10,7 +10,7 @@ def request_memory(etcd: Etcd, amount: str) -> None:
     etcd.patch({"spec": {"resources": {"requests": {"memory": amount}}}})
 
 
-@pytest.mark.platform
+@pytest.mark.slow
 def test_rollout_respects_the_memory_quota(etcd: Etcd) -> None:
     spec = {"hard": {"requests.memory": "100Mi"}}
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "memory"}, "spec": spec}

@@ -132,7 +132,6 @@ def test_storage_medium_is_immutable(customized: Etcd) -> None:
         customized.apply(**edited)
 
 
-@pytest.mark.platform
 def test_an_edit_of_many_fields_reaches_every_member(etcd: Etcd) -> None:
     etcd.create()
     etcd.put("kept", "yes")

@@ -142,7 +142,6 @@ def test_members_are_replaced_if_volumes_cannot_expand(etcd: Etcd) -> None:
     etcd.wait_event("MovingLeader", "needs a volume of 2Gi", timeout=10)
 
 
-@pytest.mark.platform
 def test_members_move_to_smaller_volumes_of_another_class_after_a_typo(etcd: Etcd, expandable: str) -> None:
     create(etcd, size="4Gi", deletionPolicy="Retain")
     before, old = identity(etcd), {claim["spec"]["volumeName"] for claim in etcd.claims().values()}

@@ -54,7 +54,7 @@ def test_partial_upgrade_can_be_reverted(etcd: Etcd) -> None:
     [
         ("3.6.16", {"3.7.3": 1}),
         # The log entries from 3.5 are not in a snapshot yet. 3.7 panics on them (observed in an experiment).
-        pytest.param("3.5.35", {"3.6.16": 1, "3.7.3": 2}, marks=pytest.mark.platform),
+        ("3.5.35", {"3.6.16": 1, "3.7.3": 2}),
     ],
 )
 def test_consecutive_upgrades_lose_no_writes(etcd: Etcd, old: str, rounds: dict[str, int]) -> None:
@@ -68,7 +68,6 @@ def test_consecutive_upgrades_lose_no_writes(etcd: Etcd, old: str, rounds: dict[
     assert etcd.read("kept") == "yes"
 
 
-@pytest.mark.platform
 def test_cluster_with_old_snapshots_is_upgraded(etcd: Etcd) -> None:
     """In this case, 3.6 does not detect the upgrade, so it does not snapshot the log entries from 3.5 by itself."""
     create(etcd, version="3.5.35", options={"snapshotCount": 10})
@@ -83,7 +82,6 @@ def test_cluster_with_old_snapshots_is_upgraded(etcd: Etcd) -> None:
     assert etcd.read("kept") == "yes"
 
 
-@pytest.mark.platform
 def test_consecutive_downgrades_lose_no_writes(etcd: Etcd) -> None:
     create(etcd, version="3.7.3")
     before = identity(etcd)

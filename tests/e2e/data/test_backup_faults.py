@@ -165,7 +165,6 @@ def test_backup_completes_if_members_are_killed_during_upload(shared: Etcd, s3: 
     assert wait_backup_state(shared, name, "Completed", timeout=180)["verified"] == "Checksum"
 
 
-@pytest.mark.platform
 def test_frozen_backup_is_stopped_and_retried(shared: Etcd, local: LocalCluster, s3: S3Server) -> None:
     apply_s3_secrets(shared, s3)
     name = "frozen"

@@ -12,7 +12,7 @@ from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.kube.names import DEFRAGMENT
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 QUOTA_BYTES, VALUE_BYTES = 32 * 2**20, 30 * 1024
 #: Each client overwrites one key. Together they write at most 2.3 MiB per second, so the history of two retention

@@ -34,7 +34,7 @@ from e2e.framework.hosted import Binding
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes
 from etcd_operator.core.kube.timestamps import timestamp
 
-pytestmark = [pytest.mark.slow, pytest.mark.journey, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 SHOP = "/api/v1/namespaces/shop"
 CONFIG_MAPS = f"{SHOP}/configmaps"
@@ -186,7 +186,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
     wait_for_controllers(hosted, "recovered")
 
 
-@pytest.mark.parametrize("endpoints", ["Proxy", pytest.param("Members", marks=pytest.mark.platform)])
+@pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
 def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
     binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
     binding.apply(endpoints=endpoints)

@@ -13,7 +13,7 @@ from devtools.plugin import Plugin
 from e2e.framework.cluster import Etcd
 from etcd_operator.core.kube.names import PURPOSE_LABEL
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 WAIT = ("--yes", "--wait", "--timeout", "5m")
 

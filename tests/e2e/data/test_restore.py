@@ -39,7 +39,7 @@ def test_in_place_restore_survives_operator_crash(shared: Etcd, s3: S3Server) ->
     shared.put("greeting", "after")
 
 
-@pytest.mark.parametrize("quorum", ["healthy", pytest.param("lost", marks=pytest.mark.platform)])
+@pytest.mark.parametrize("quorum", ["healthy", "lost"])
 def test_restore_rolls_back(shared: Etcd, s3: S3Server, quorum: str) -> None:
     name = back_up_greeting(shared, s3)
     if quorum == "lost":
@@ -99,7 +99,6 @@ def test_node_local_backup_is_restored_to_members_on_other_nodes(shared: Etcd) -
         shared.cluster.wait_until_gone(plural, shared.namespace, name="a-restore-relay", timeout=30)
 
 
-@pytest.mark.platform
 def test_recreated_objects_do_not_repeat_a_restore(etcd: Etcd, s3: S3Server) -> None:
     def kubectl(*arguments: str) -> str:
         return etcd.cluster.kubectl("-n", etcd.namespace, *arguments)

@@ -24,7 +24,7 @@ from localcluster import cluster as localcluster
 from localcluster import versions
 from localcluster.cluster import Cluster as LocalCluster
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 NAME, NODE = "undelete", "undelete-1"
 CRD = "widgets.example.com"

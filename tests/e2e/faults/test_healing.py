@@ -72,7 +72,7 @@ NodeFault = Callable[[LocalCluster, str], None]
 
 @pytest.mark.parametrize(
     "damage",
-    [pytest.param(LocalCluster.stop_node, marks=pytest.mark.platform), LocalCluster.partition],
+    [LocalCluster.stop_node, LocalCluster.partition],
     ids=["stopped", "partitioned"],
 )
 def test_member_on_unreachable_node_is_replaced_on_another_node(
@@ -160,7 +160,7 @@ def corrupt_value(etcd: Etcd, local: LocalCluster, member: str) -> None:
     ("version", "option"),
     [
         (None, "compact-hash-check-time"),
-        pytest.param("3.5.35", "experimental-compact-hash-check-time", marks=pytest.mark.platform),
+        ("3.5.35", "experimental-compact-hash-check-time"),
     ],
     ids=["names it", "3.5 reports no member ID"],
 )

@@ -103,7 +103,6 @@ def test_leadership_is_transferred_before_leader_is_removed(shared: Etcd) -> Non
     shared.wait_event("MovingLeader", "a-4 is removed next", timeout=10)
 
 
-@pytest.mark.platform
 def test_scaling_between_one_and_seven_loses_no_writes(shared: Etcd) -> None:
     cluster_id, ids, volumes = identity(shared)
     with run_writers(shared) as writers:

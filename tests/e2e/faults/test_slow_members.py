@@ -28,7 +28,6 @@ def wait_for_other_leader(etcd: Etcd, leader: str) -> str:
     return str(current["leader"])
 
 
-@pytest.mark.platform
 def test_slow_leader_loses_its_role_and_its_clients_until_it_gets_a_new_volume(etcd: Etcd) -> None:
     etcd.create(proxy=PROXY)
     wait_serving(etcd)
@@ -49,7 +48,7 @@ def test_slow_leader_loses_its_role_and_its_clients_until_it_gets_a_new_volume(e
     assert {name for name, member_id in etcd.member_ids().items() if member_id != before[name]} == {slow}
 
 
-@pytest.mark.parametrize("has_access_control", [False, pytest.param(True, marks=pytest.mark.platform)])
+@pytest.mark.parametrize("has_access_control", [False, True])
 def test_stalled_leader_loses_its_role_and_restarts_on_its_data(etcd: Etcd, has_access_control: bool) -> None:
     etcd.create(healing={"replaceAfter": "1m"}, accessControl={"enabled": has_access_control})
     etcd.wait_reconciled()

@@ -22,6 +22,8 @@ from linearizability.history import Recorder
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.progress import Progress
 
+pytestmark = pytest.mark.merge
+
 #: Duration of the storm. `hack/test soak` sets the variable.
 MINUTES = float(os.environ.get("STORM_MINUTES", "3"))
 SEED = os.environ.get("STORM_SEED") or uuid.uuid4().hex[:8]

@@ -152,7 +152,6 @@ def test_only_an_operator_that_can_watch_is_rolled_out(
     wait_for_repair(etcd)
 
 
-@pytest.mark.platform
 def test_cluster_moves_to_a_shard_and_back(
     helm: Helm, cluster: kube.Cluster, namespace: str, operator_image: str
 ) -> None:

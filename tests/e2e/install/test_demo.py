@@ -6,11 +6,14 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
 import yaml
 
 from devtools import kube
 from devtools.demo.context import NAMESPACE
 from devtools.project import OPERATOR, ROOT
+
+pytestmark = pytest.mark.merge
 
 
 def with_credential_plugin(kubeconfig: Path, folder: Path) -> Path:

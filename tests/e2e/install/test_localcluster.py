@@ -23,7 +23,7 @@ from localcluster.host import cgroups, network
 from localcluster.nodes.node import running_pid
 from localcluster.progress import Progress
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 #: Time for Kubernetes to detect a lost node: the grace period plus a margin for a busy machine.

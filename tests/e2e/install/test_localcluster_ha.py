@@ -21,7 +21,7 @@ from localcluster.nodes.balancer import Balancer
 from localcluster.nodes.node import running_pid
 from localcluster.progress import Progress
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 NAME = "ha"
 #: Time until kubectl works again after a control plane node fails. It covers detection by the load balancer (just

@@ -15,7 +15,7 @@ from e2e.framework.cluster import Etcd, suspend_operator
 from e2e.framework.prometheus import Prometheus, run_prometheus
 from support.monitoring import FILES
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from devtools import environment
 from e2e.framework.cluster import OPERATOR, Cluster, Etcd, Manifest, condition_of
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 #: Runs the operator as a later version would, with a different member configuration and a different proxy pod.
 NEXT_VERSION = """

@@ -120,7 +120,6 @@ def test_maintenance_commands_return_after_their_effect(etcd: Etcd, plugin: Plug
     assert etcd.status()["phase"] == "Ready"
 
 
-@pytest.mark.platform
 def test_suggested_commands_recover_from_quorum_loss(etcd: Etcd, plugin: Plugin, tmp_path: Path) -> None:
     # The operator ignores this forceFrom, because it predates the loss.
     etcd.create(recovery={"forceFrom": "a-2"})

@@ -131,7 +131,6 @@ def test_canceled_migration_is_retried_and_survives_operator_crashes(
     assert moved_app.run("get", "app/moved", "--print-value-only") == "x"
 
 
-@pytest.mark.platform
 def test_way_to_lift_the_fence_outlives_the_namespace(etcd: Etcd, local: LocalCluster) -> None:
     """The operator may not connect to a source without TLS, so the deletion finishes and the record remains."""
     cluster = etcd.cluster

@@ -24,7 +24,7 @@ from etcd_operator.api.binding import has_migration
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.versions import PAUSE_IMAGE
 
-pytestmark = [pytest.mark.platform, pytest.mark.journey]
+pytestmark = pytest.mark.slow
 
 NAME = "stacked"
 #: The node that loses power. The workload avoids it.

@@ -21,7 +21,7 @@ from etcd_operator.core.kube.pod_security import restricted_container
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.host.addresses import IPFamily
 
-pytestmark = [pytest.mark.platform, pytest.mark.journey]
+pytestmark = pytest.mark.slow
 
 CLIENT, PEER, METRICS, STATS, OPERATOR_METRICS = 2379, 2380, 2381, 9000, 8080
 #: Time for the enforcer to apply a new pod or policy.

@@ -16,7 +16,7 @@ from e2e.framework.node_ports import read_through_node_port
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.host.addresses import IPFamily
 
-pytestmark = [pytest.mark.platform, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 
 @pytest.fixture(scope="module")

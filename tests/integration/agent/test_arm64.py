@@ -15,7 +15,7 @@ from integration.etcd_processes import local_etcd
 from localcluster.build import arm64
 from localcluster.progress import Progress
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 VARIABLES = {"PYTHONPATH": str(ROOT / "operator")}
 IMPORT_EVERY_MODULE = """

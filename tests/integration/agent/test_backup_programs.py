@@ -262,6 +262,7 @@ async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: B
     assert (await bench.fetch("again", bench.folder / "s.db")).done == first
 
 
+@pytest.mark.merge
 async def test_backup_without_quorum_is_saved_as_unconfirmed(bench: BackupHarness) -> None:
     await bench.write_keys(5)
     environ = await bench.environ("rescue")
@@ -330,6 +331,7 @@ async def test_fetch_rejects_a_damaged_object(bench: BackupHarness, damage: str,
     assert not (bench.folder / "s.db").exists()
 
 
+@pytest.mark.merge
 async def test_member_killed_during_snapshot_leaves_no_partial_backup(bench: BackupHarness) -> None:
     await bench.write_keys(60, MIB)
     saving = asyncio.create_task(bench.save("torn"))
@@ -343,6 +345,7 @@ async def test_member_killed_during_snapshot_leaves_no_partial_backup(bench: Bac
     assert (await bench.save("torn")).done["member"] != follower
 
 
+@pytest.mark.merge
 async def test_snapshot_from_a_hung_member_can_be_canceled(bench: BackupHarness) -> None:
     await bench.write_keys(60, MIB)
 

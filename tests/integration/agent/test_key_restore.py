@@ -28,7 +28,7 @@ from localcluster.progress import Progress
 
 ALL_VERSIONS = pytest.mark.parametrize(
     "lab",
-    [NEWEST_ETCD_VERSION, *(pytest.param(version, marks=pytest.mark.platform) for version in ("3.6.16", "3.5.35"))],
+    [NEWEST_ETCD_VERSION, *(pytest.param(version, marks=pytest.mark.slow) for version in ("3.6.16", "3.5.35"))],
     indirect=True,
 )
 

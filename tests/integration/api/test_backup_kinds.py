@@ -43,6 +43,7 @@ def _object(kind: str, name: str, spec: Manifest) -> Manifest:
 CRON_MESSAGE = "must be a cron expression of five fields"
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(
     ("manifest", "field", "message"),
     [

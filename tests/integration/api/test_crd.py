@@ -146,6 +146,7 @@ def test_invalid_sizes_are_rejected_by_apply_patch_and_scale(
     assert kubectl.read(name)["spec"]["members"] == 3
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("spec", "field", "message"), BAD_FIELDS.values(), ids=BAD_FIELDS)
 def test_invalid_spec_is_rejected_by_apply_and_patch(
     kubectl: Kubectl, created: ClusterFactory, spec: dict[str, Any], field: str, message: str
@@ -155,6 +156,7 @@ def test_invalid_spec_is_rejected_by_apply_and_patch(
     assert_rejected(kubectl.patch(name, {"spec": spec}), field, message)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("spec", GOOD_FIELDS.values(), ids=GOOD_FIELDS)
 def test_valid_spec_is_stored_unchanged(kubectl: Kubectl, created: ClusterFactory, spec: dict[str, Any]) -> None:
     def contained(part: Any, whole: Any) -> bool:

@@ -82,6 +82,7 @@ def error_kind(answer: MemberProbe) -> ErrorKind:
     return answer.error.kind
 
 
+@pytest.mark.merge
 async def test_hung_member_times_out_and_stopped_member_refuses_connections(three: LocalEtcd) -> None:
     leader = await three.leader()
     hung, gone = (name for name in three.members if name != leader)
@@ -103,6 +104,7 @@ async def test_hung_member_times_out_and_stopped_member_refuses_connections(thre
     assert answers[hung].linearizable
 
 
+@pytest.mark.merge
 async def test_member_without_quorum_reports_no_leader_and_its_local_member_list(three: LocalEtcd) -> None:
     leader = await three.leader()
     others = [name for name in three.members if name != leader]
@@ -123,6 +125,7 @@ async def test_member_without_quorum_reports_no_leader_and_its_local_member_list
     await three.wait_until_healthy()
 
 
+@pytest.mark.merge
 async def test_member_restarted_without_quorum_times_out(three: LocalEtcd) -> None:
     """etcd accepts no clients until it has found a leader, so requests to this member hang."""
     for member in three.members.values():

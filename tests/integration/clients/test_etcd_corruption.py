@@ -14,6 +14,8 @@ from etcd_operator.core.etcd.model import Alarm, AlarmKind
 from etcd_operator.core.etcd.options import minor
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, etcd_program, local_etcd
 
+pytestmark = pytest.mark.merge
+
 RIGHT, WRONG = b"the-RIGHT-value", b"the-WRONG-value"
 
 

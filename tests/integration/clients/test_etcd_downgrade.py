@@ -15,9 +15,7 @@ from integration.etcd_processes import LocalEtcd, MemberProcess, etcd_program, l
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.parametrize(
-        ("newer", "older"), [("3.7.3", "3.6.16"), pytest.param("3.6.16", "3.5.35", marks=pytest.mark.platform)]
-    ),
+    pytest.mark.parametrize(("newer", "older"), [("3.7.3", "3.6.16"), ("3.6.16", "3.5.35")]),
 ]
 
 

@@ -75,6 +75,7 @@ async def test_stopped_member_yields_no_result(one: LocalEtcd) -> None:
     assert await probe_tls({"m0": (one.members["m0"].client_address, untrusted_identity())}, timeout=5) == {}
 
 
+@pytest.mark.merge
 async def test_rejected_handshake_does_not_break_other_connections_in_the_thread(one: LocalEtcd) -> None:
     """The timeout varies so that some handshakes are canceled just as they finish (8 of 400 in an experiment)."""
     assert one.identity is not None

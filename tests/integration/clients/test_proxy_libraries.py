@@ -145,7 +145,6 @@ DISTURBANCES: dict[str, Callable[[Setup], AbstractAsyncContextManager[None]]] = 
 }
 
 
-@pytest.mark.platform
 @pytest.mark.parametrize("disturbance", DISTURBANCES)
 async def test_client_continues_with_another_member(setup: Setup, library: str, disturbance: str) -> None:
     async with setup.client() as client:

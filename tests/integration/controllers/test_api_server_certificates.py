@@ -5,9 +5,13 @@ import json
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pytest
+
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 from integration.api_server import ApiServer
 from integration.etcd_processes import LocalEtcd, issue_test_certificate, local_etcd, until
+
+pytestmark = pytest.mark.merge
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 

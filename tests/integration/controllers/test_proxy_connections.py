@@ -155,7 +155,6 @@ async def test_data_for_a_dead_member_does_not_keep_its_connections(proxy: Runni
     await wait_for_connections(proxy, 0, seconds=30)
 
 
-@pytest.mark.platform
 async def test_peers_are_disconnected_within_minutes_with_the_real_timers(tmp_path: Path, members: Members) -> None:
     async with running_proxy(tmp_path, members.ports, accelerated=False) as proxy:
         await proxy.route_to(*MEMBERS)

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 NO_CRDS = {"enabled": False}
 
 
-@pytest.fixture(scope="module", params=[versions.HELM, pytest.param(versions.OLDEST_HELM, marks=pytest.mark.platform)])
+@pytest.fixture(scope="module", params=[versions.HELM, versions.OLDEST_HELM])
 def helm(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Helm]:
     """Helm with its own API server, because the CRDs of the shared one belong to no release."""
     server = ApiServer(tmp_path_factory.mktemp("api-server"))

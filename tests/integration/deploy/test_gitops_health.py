@@ -18,7 +18,7 @@ from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION
 from support.docs import code_blocks
 
-pytestmark = pytest.mark.platform
+pytestmark = pytest.mark.slow
 
 #: Returns the health of an object in Argo CD and in Flux, given its kind and name.
 Health = Callable[[str, str], tuple[str, str]]

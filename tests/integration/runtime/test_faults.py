@@ -15,6 +15,8 @@ from integration.faulty_proxy import Fault, FaultyProxy, random_faults
 from integration.running_operator import Run, RunningOperator, etcd_cluster, has_members, run
 from integration.support import until
 
+pytestmark = pytest.mark.merge
+
 __all__ = ["run"]  # a fixture
 
 WATCH_COUNT = 8

@@ -98,6 +98,7 @@ async def test_hung_or_failing_reconciles_do_not_delay_other_clusters(
         assert 'reconcile_duration_seconds_count{kind="EtcdCluster",outcome="error"}' in text
 
 
+@pytest.mark.merge
 async def test_steady_state_writes_only_the_lease_and_kopf_never_writes(
     run: Run, kube: Kube, namespace: str, make_user: MakeUser, api_server: ApiServer
 ) -> None:

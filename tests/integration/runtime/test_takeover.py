@@ -6,12 +6,16 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import LEASES
 from integration.faulty_proxy import FaultyProxy
 from integration.operator_process import Replica, Start, start
 from integration.running_operator import etcd_cluster, has_members
 from integration.support import until
+
+pytestmark = pytest.mark.merge
 
 __all__ = ["start"]  # a fixture
 

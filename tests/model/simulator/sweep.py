@@ -9,12 +9,10 @@ import random
 import tempfile
 import traceback
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import IO, Any
 from unittest.mock import patch
-
-import pytest
 
 from etcd_operator.runtime.controller import Key
 from model.profiles import PROFILE
@@ -36,11 +34,6 @@ _PASSED, _FAULT_NOT_REACHED, _FAILED = 10, 11, 12
 def is_swept(position: int, fault: Fault = "crash after") -> bool:
     """Return whether the active profile injects the fault at this position, which counts from 1."""
     return PROFILE.every_write or position % 3 == _FIRST_FAULT_POSITION[fault] % 3
-
-
-def long_sweep_cases(faults: Iterable[Fault]) -> list[Any]:
-    """Return the parameters of a long sweep. `hack/test all` has time only for the crash after a write."""
-    return [pytest.param(fault, marks=() if fault == "crash after" else pytest.mark.platform) for fault in faults]
 
 
 class Sweep:

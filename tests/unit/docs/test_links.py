@@ -9,7 +9,9 @@ from devtools.project import ROOT
 from support.docs import PAGES, page_id
 
 
-@pytest.mark.parametrize("page", sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]), ids=page_id)
+@pytest.mark.parametrize(
+    "page", sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), ROOT / "tests/README.md"]), ids=page_id
+)
 def test_linked_files_exist(page: Path) -> None:
     links = re.findall(r"\]\((?!\w+://)([^)#]+)", page.read_text())
     assert [link for link in links if not (page.parent / link).exists()] == []

@@ -116,6 +116,16 @@ def status_of(world: World) -> EtcdClusterStatus:
     return EtcdClusterStatus.model_validate(world.cluster["status"])
 
 
+@pytest.mark.parametrize("side", ["peer", "client"])
+def test_no_handshake_fails_during_rotation(world: World, side: str) -> None:
+    before = ca_certificate(world, side)
+    request_rotation(world, side)
+    rotate(world)
+    check_rotated(world, side, before)
+    assert world.has_condition_reason("Reconciled")
+    assert world.operator.kube.writes == []
+
+
 @pytest.mark.slow
 def test_stuck_binding_stalls_each_rotation_until_it_is_forced(world: World) -> None:
     before = ca_certificate(world, "client")
@@ -191,16 +201,6 @@ def test_binding_that_is_not_allowed_does_not_delay_rotation(world: World) -> No
     request_rotation(world, "client")
     rotate(world)
     check_rotated(world, "client", before)
-
-
-@pytest.mark.parametrize("side", ["peer", "client"])
-def test_no_handshake_fails_during_rotation(world: World, side: str) -> None:
-    before = ca_certificate(world, side)
-    request_rotation(world, side)
-    rotate(world)
-    check_rotated(world, side, before)
-    assert world.has_condition_reason("Reconciled")
-    assert world.operator.kube.writes == []
 
 
 @pytest.mark.slow

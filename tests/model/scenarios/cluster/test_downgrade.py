@@ -46,6 +46,20 @@ def check(world: World, version: str) -> None:
     world.close()
 
 
+@pytest.mark.parametrize(
+    ("downgraded", "loses_older"),
+    [(0, False), (1, True), (1, False), (2, True), (2, False)],
+    ids=["before the restarts", "the only older", "one of two newer", "one of two older", "the only newer"],
+)
+@pytest.mark.parametrize(("newer", "older"), PAIRS)
+def test_member_is_replaced_during_downgrade(newer: str, older: str, downgraded: int, loses_older: bool) -> None:
+    world = steady_cluster(version=newer)
+    request_downgrade(world, older)
+    run_until_downgraded(world, older, members=downgraded)
+    world.wipe(members_on(world, older if loses_older else newer)[0])
+    check(world, older)
+
+
 def test_older_version_without_consent_changes_nothing() -> None:
     world = steady_cluster()
     world.apply(spec(version="3.6.16"))
@@ -63,20 +77,6 @@ def test_downgrade_is_canceled_at_any_stage(newer: str, older: str, downgraded: 
     assert recorded_versions(world) == {newer}
     world.apply(spec(version=newer))
     check(world, newer)
-
-
-@pytest.mark.parametrize(
-    ("downgraded", "loses_older"),
-    [(0, False), (1, True), (1, False), (2, True), (2, False)],
-    ids=["before the restarts", "the only older", "one of two newer", "one of two older", "the only newer"],
-)
-@pytest.mark.parametrize(("newer", "older"), PAIRS)
-def test_member_is_replaced_during_downgrade(newer: str, older: str, downgraded: int, loses_older: bool) -> None:
-    world = steady_cluster(version=newer)
-    request_downgrade(world, older)
-    run_until_downgraded(world, older, members=downgraded)
-    world.wipe(members_on(world, older if loses_older else newer)[0])
-    check(world, older)
 
 
 @pytest.mark.slow

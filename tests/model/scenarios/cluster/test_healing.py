@@ -9,7 +9,6 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.core.kube.names import Manifest
 from model.scenarios.builders import fault_at_any_write, member_ids
 from model.simulator.operator import Fault
-from model.simulator.sweep import long_sweep_cases
 from model.simulator.world import CLAIM, World
 
 SPEC = {
@@ -105,7 +104,7 @@ def test_member_is_replaced_despite_repeated_operator_restarts(world: World) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", long_sweep_cases(["crash after", "fail before", "fail after", "between"]))
+@pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("scenario", ["away", "gone"])
 def test_replacement_survives_a_fault_at_any_write(fault: Fault, scenario: str) -> None:
     """Run the scenario once for each write, with the fault at that write."""

@@ -14,7 +14,6 @@ from model.scenarios.builders import MEMORY, fault_at_any_write, request_larger_
 from model.scenarios.cluster.test_downgrade import request_downgrade, run_until_downgraded
 from model.scenarios.cluster.test_lifecycle import count_directories
 from model.simulator.operator import Fault
-from model.simulator.sweep import long_sweep_cases
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations
 
@@ -211,7 +210,7 @@ def test_operation_survives_a_crash_after_every_write(name: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", long_sweep_cases(["crash after", "between"]))
+@pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_operation_survives_a_fault_at_any_write(fault: Fault, name: str) -> None:
     """Run the scenario once for each write, with the fault at that write.
@@ -228,7 +227,7 @@ def test_operation_survives_a_fault_at_any_write(fault: Fault, name: str) -> Non
 
 
 @pytest.mark.sampled(every=8)
-@pytest.mark.parametrize("fault", long_sweep_cases(["crash after", "fail before", "fail after", "between"]))
+@pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after", "between"])
 @pytest.mark.parametrize("scenario", ["bootstrapping", "adopting"])
 def test_bootstrap_and_adoption_survive_a_fault_at_any_write(fault: Fault, scenario: str) -> None:
     world = World()
@@ -244,7 +243,7 @@ def test_bootstrap_and_adoption_survive_a_fault_at_any_write(fault: Fault, scena
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", long_sweep_cases(["crash after", "between"]))
+@pytest.mark.parametrize("fault", ["crash after", "between"])
 @pytest.mark.parametrize("scenario", IN_MEMORY)
 def test_in_memory_replacement_survives_a_fault_at_any_write(fault: Fault, scenario: str) -> None:
     world = steady_cluster(storage=MEMORY)

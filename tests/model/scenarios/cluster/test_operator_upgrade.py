@@ -102,12 +102,6 @@ def files_with_new_config(world: World) -> int:
     )
 
 
-def test_upgrade_without_template_change_writes_and_lists_nothing(start: Start) -> None:
-    fleet = start(a=spec(tls=True), b=spec(1))
-    fleet.run(5)
-    assert (fleet.writes, fleet.lists, fleet.reasons) == ([], 0, {"a": CURRENT, "b": CURRENT})
-
-
 @pytest.mark.parametrize(
     "fault",
     [pytest.param(None, marks=pytest.mark.slow), "crash after", pytest.param("fail after", marks=pytest.mark.slow)],
@@ -128,6 +122,12 @@ def test_clusters_restart_one_at_a_time_in_order(
         # Writes that keep failing are reported as a failure.
         assert fault == "fail after" or not any(FAILED in event for event in world.operator.events)
     assert fault or fleet.lists == 1
+
+
+def test_upgrade_without_template_change_writes_and_lists_nothing(start: Start) -> None:
+    fleet = start(a=spec(tls=True), b=spec(1))
+    fleet.run(5)
+    assert (fleet.writes, fleet.lists, fleet.reasons) == ([], 0, {"a": CURRENT, "b": CURRENT})
 
 
 @pytest.mark.slow

@@ -8,7 +8,6 @@ from etcd_operator.clients.kube.errors import Forbidden
 from model.scenarios.builders import condition, fault_at_any_write, member_ids, run, run_until, spec, steady_cluster
 from model.simulator.etcd import Process
 from model.simulator.operator import Fault
-from model.simulator.sweep import long_sweep_cases
 from model.simulator.world import CLAIM, World
 
 FAST = {"storageClassName": "fast"}
@@ -37,7 +36,7 @@ def test_all_members_move_to_the_new_volumes(storage: dict[str, Any], policy: st
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", long_sweep_cases(["crash after", "fail before", "fail after"]))
+@pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after"])
 def test_change_of_the_class_survives_a_fault_at_any_write(fault: Fault) -> None:
     world = steady_cluster()
     world.apply(spec(storage=FAST))

@@ -10,7 +10,7 @@ from model.scenarios.builders_access import bind
 from model.scenarios.builders_migration import checked_migration, migration_in
 from model.simulator.migration_world import KUBEADM, MIGRATION, MigrationWorld
 from model.simulator.operator import Fault
-from model.simulator.sweep import long_sweep_cases, sweep_writes
+from model.simulator.sweep import sweep_writes
 
 FAULTS: tuple[Fault, ...] = ("crash before", "crash after", "fail before", "fail after", "between")
 
@@ -96,7 +96,7 @@ def test_cutover_survives_a_fault_at_every_write(fault: Fault) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", long_sweep_cases(FAULTS))
+@pytest.mark.parametrize("fault", FAULTS)
 def test_cutover_survives_one_fault_at_any_write(fault: Fault) -> None:
     world = checked_migration(kubeadm=KUBEADM)
     with sweep_writes(world.operator, fault, key=MIGRATION):

@@ -81,12 +81,6 @@ def lose_cluster(world: Simulation) -> None:
     world.settle()
 
 
-def test_steady_recording_causes_no_writes(world: Simulation) -> None:
-    record(world)
-    assert len(world.store.all("EtcdBackup")) == 1
-    assert [world.step(20) for _ in range(20)] == [[]] * 20
-
-
 @pytest.mark.parametrize("encrypted", [False, True])
 @pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
 @pytest.mark.sampled(every=3)
@@ -97,6 +91,12 @@ def test_cluster_returns_to_a_time(world: Simulation, source: Manifest, encrypte
     assert keys(world) == expected
     assert f"as of {target['time']}" in world.status(*RESTORE)["message"]
     assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+
+
+def test_steady_recording_causes_no_writes(world: Simulation) -> None:
+    record(world)
+    assert len(world.store.all("EtcdBackup")) == 1
+    assert [world.step(20) for _ in range(20)] == [[]] * 20
 
 
 def test_restore_starts_a_new_window_and_the_old_one_stays_recoverable(world: Simulation) -> None:

@@ -67,18 +67,6 @@ def request_recovery(world: World) -> None:
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
-def test_recovery_does_not_start_automatically(lose: Callable[[World], None]) -> None:
-    world = cluster_without_quorum(lose)
-    world.operator.restart()
-    for _ in range(30):
-        world.tick(10)
-        world.reconcile()
-    assert world.has_condition_reason("QuorumLost")
-    assert not world.forced_members
-    world.close()
-
-
-@pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
 def test_recovery_keeps_surviving_writes_and_runs_once(lose: Callable[[World], None]) -> None:
     world = cluster_without_quorum(lose)
     before, writes = world.cluster_id, rewind_commit_index(world)
@@ -97,6 +85,18 @@ def test_recovery_keeps_surviving_writes_and_runs_once(lose: Callable[[World], N
     assert world.has_condition_reason("QuorumLost")
     assert world.has_condition_reason("RecoveryRejected")
     assert len(world.forced_members) == times
+    world.close()
+
+
+@pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
+def test_recovery_does_not_start_automatically(lose: Callable[[World], None]) -> None:
+    world = cluster_without_quorum(lose)
+    world.operator.restart()
+    for _ in range(30):
+        world.tick(10)
+        world.reconcile()
+    assert world.has_condition_reason("QuorumLost")
+    assert not world.forced_members
     world.close()
 
 
