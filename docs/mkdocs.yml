@@ -59,7 +59,6 @@ nav:
           - how-to/install.md
           - how-to/install-plugin.md
           - how-to/monitoring.md
-          - how-to/shard-operator.md
           - how-to/upgrade-operator.md
           - how-to/uninstall.md
       - Run a cluster:

@@ -41,7 +41,6 @@ from etcd_operator.runtime.leader import REQUEST_TIMEOUT_FRACTION, LeaderElector
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
-from etcd_operator.runtime.shards import with_shard_gate
 from etcd_operator.runtime.watchdog import ApiServerUnreachableError, ApiServerWatchdog
 from etcd_operator.runtime.watches import Watcher, WatchTrial
 
@@ -91,7 +90,7 @@ def create_controllers(
         on_recorder_lag=metrics.record_recorder_lag,
         clock=SYSTEM_CLOCK.following(lambda: kube.server_time),
     )
-    controllers = (
+    return (
         EtcdClusterController(context),  # A resync follows this order, and a cluster may need repair.
         ApiServerBindingController(context),
         EtcdBackupController(context),
@@ -100,7 +99,6 @@ def create_controllers(
         EtcdKeyRestoreController(context),
         EtcdMigrationController(context),
     )
-    return with_shard_gate(context, controllers)
 
 
 def main() -> None:
@@ -168,7 +166,7 @@ class Operator:
     def __init__(self, settings: Settings, controller_factory: ControllerFactory) -> None:
         self._settings = settings
         self._controller_factory = controller_factory
-        self._metrics = Metrics(shard=settings.shard_name, shards=(shard.name for shard in settings.shards))
+        self._metrics = Metrics()
         self._leader: LeaderElector | None = None
         self._dispatcher: Dispatcher | None = None
         self._watcher: Watcher | None = None
@@ -201,7 +199,6 @@ class Operator:
                 api_server=connection.server,
                 credentials=connection.origin,
                 namespaces=settings.watch_namespaces or "all",
-                shard=settings.shard_name,
                 health_port=self.health_port,
             )
 
@@ -216,7 +213,7 @@ class Operator:
             leader = LeaderElector(
                 election_client,
                 namespace=settings.lease_namespace,
-                name=settings.lease_name_of(settings.shard_name),
+                name=settings.lease_name,
                 identity=settings.pod_name,
                 duration=settings.lease_duration_seconds,
             )

@@ -38,9 +38,6 @@ class FaultyProxy:
         #: Number of requests by (method, is a watch, user agent).
         self.request_counts: Counter[tuple[str, bool, str]] = Counter()
         self.port = 0
-        #: While this is cleared, open watches deliver no events. They deliver them later.
-        self.watches_flow = asyncio.Event()
-        self.watches_flow.set()
 
     async def __aenter__(self) -> "FaultyProxy":
         self._session = aiohttp.ClientSession(
@@ -142,7 +139,6 @@ class FaultyProxy:
         self._transports.add(transport)
         try:
             async for line in answer.content:
-                await self.watches_flow.wait()
                 await stream.write(line)
         except (ConnectionError, aiohttp.ClientError):
             transport.abort()

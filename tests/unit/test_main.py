@@ -16,7 +16,7 @@ from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.main import Operator, serve
 from etcd_operator.runtime import watchdog
-from etcd_operator.runtime.controller import Context
+from etcd_operator.runtime.controller import BaseController, Context
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.settings import Settings
 from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
@@ -62,12 +62,12 @@ async def test_process_restarts_when_api_server_is_unreachable(monkeypatch: pyte
 
 
 @pytest.fixture
-async def former_leader(monkeypatch: pytest.MonkeyPatch) -> Context:
+async def former_leader() -> Context:
     """The context that the controllers of a process without the Lease share."""
-    monkeypatch.setattr(main, "with_shard_gate", lambda context, controllers: context)
     kube = CachingKube(cast(Any, None), may_write=lambda: False)
-    metrics = Metrics(shard="default", shards=())
-    return cast(Context, main.create_controllers(kube, cast(Any, None), Settings(lease_namespace="ns"), metrics))
+    controller, *_ = main.create_controllers(kube, cast(Any, None), Settings(lease_namespace="ns"), Metrics())
+    assert isinstance(controller, BaseController)
+    return controller._context
 
 
 WRITES: dict[str, tuple[object, ...]] = {

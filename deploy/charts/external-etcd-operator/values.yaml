@@ -41,23 +41,18 @@ rbac:
   # operator needs it to replace a member whose node is lost, and to find the addresses of node ports.
   clusterResources: false
 
-# -- Number of operator pods in each shard. One is the leader, and the others are standbys.
+# -- Number of operator pods. One is the leader, and the others are standbys.
 replicas: 2
-
-# -- Additional operator Deployments, each with a `name` and a label `selector` for EtcdClusters. The first matching
-# shard manages a cluster and its backups, schedules, restores and bindings. The default shard manages all others.
-shards: []
 
 rollout:
   # -- When clusters restart after an operator upgrade that changes their pods: `Automatic`, or `Manual` to wait for the
   # approval of each cluster.
   mode: Automatic
-  # -- Maximum number of clusters in each shard that restart at the same time after an operator upgrade.
+  # -- Maximum number of clusters that restart at the same time after an operator upgrade.
   maxConcurrent: 1
 
 kubeAPI:
-  # -- Maximum sustained rate of requests to the API server, per second and shard. Lease renewals and watches are not
-  # limited.
+  # -- Maximum sustained rate of requests to the API server, per second. Lease renewals and watches are not limited.
   qps: 100
   # -- Number of requests that may exceed that rate after an idle period.
   burst: 200

@@ -1,7 +1,4 @@
-"""The fields that all kinds have, including the one that records which shard manages an object.
-
-A shard is one Deployment of the operator that manages a subset of the objects. See `core.kube.shards`.
-"""
+"""The fields that all kinds have."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -9,24 +6,6 @@ from pydantic import Field
 
 from etcd_operator.api.base import API_VERSION, BY_TYPE, ApiModel, Condition, KindInfo, ObjectMeta
 from etcd_operator.api.limits import Truncated
-
-#: The shard that manages everything that no selector matches. Without sharding, it is the only shard.
-DEFAULT_SHARD = "default"
-
-#: The limit keeps the names of a shard's Deployment and pods within 63 characters.
-ShardName = Annotated[str, Field(pattern="^[a-z0-9]([-a-z0-9]*[a-z0-9])?$", max_length=20)]
-
-
-class ShardStatus(ApiModel):
-    """The assignment of an object to an operator shard."""
-
-    name: ShardName
-    """Name of the shard."""
-    state: Literal["Active", "Released", "Revoked"]
-    """Active: the shard manages the object. Released: the shard has stopped managing the object, and the next shard
-    has not taken over yet. Revoked: the shard has no leader, and another shard is about to take over.
-    """
-
 
 Conditions = Annotated[tuple[Condition, ...], Truncated(16), Field(json_schema_extra=BY_TYPE)]
 
@@ -36,8 +15,6 @@ class ResourceStatus(ApiModel):
 
     observed_generation: int | None = None
     """The metadata.generation that this status is based on."""
-    shard: ShardStatus | None = None
-    """The operator shard that manages this object. Omitted for the default shard."""
 
 
 class CustomResource(ApiModel):

@@ -41,7 +41,6 @@ from etcd_operator.core.kube.conditions import (
     status_manifest,
 )
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.shards import ShardAssignment
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.rejections import FailedWrites
@@ -230,7 +229,6 @@ class BaseController(ABC, Generic[MemoryT]):
         self._events = context.events
         self._clock = context.clock
         self._on_object = context.on_object
-        self._shard = context.settings.shard_name
         self._memories: dict[Key, MemoryT] = {}
         #: The reverse index of `Memory.dependencies`.
         self._dependents: dict[Key, set[Key]] = {}
@@ -267,7 +265,7 @@ class BaseController(ABC, Generic[MemoryT]):
             log.info("reconcile.conflict", error=str(error))
             return Result(requeue_after=CONFLICT_RETRY_SECONDS)
         except TooLarge as error:
-            await self.report_too_large(key, error)
+            await self._report_too_large(key, error)
             raise
         except LeadershipLost:
             raise
@@ -318,16 +316,15 @@ class BaseController(ABC, Generic[MemoryT]):
         if raw is None:
             return None if memory else Result()
         is_recreated = memory is not None and memory.uid != raw["metadata"]["uid"]
-        if is_recreated or raw["metadata"].get("deletionTimestamp") or ShardAssignment.of(raw).shard != self._shard:
+        if is_recreated or raw["metadata"].get("deletionTimestamp"):
             return None
         return await sync(await self._remember(key, raw), raw)
 
     async def _read_and_run(self, key: Key, sync: Callable[[MemoryT, Manifest], Awaitable[Result]]) -> Result:
         """Read the object from the API server. Pass it to `sync`, or to `finalize` if it is terminating."""
         raw = await self._kube.get(OWN_KINDS[self.kind], key.namespace, key.name)
-        # `ShardGate` reads the cache, which may not show yet that the object was recreated in another shard.
-        if raw is None or ShardAssignment.of(raw).shard != self._shard:
-            await self.forget(key)
+        if raw is None:
+            await self._forget(key)
             return Result()
         memory = await self._remember(key, raw)
         handler = self.finalize if memory.terminating else sync
@@ -337,14 +334,14 @@ class BaseController(ABC, Generic[MemoryT]):
             self._events.emit(raw, "Warning", rejected.problem.reason, rejected.problem.message)
             return Result(requeue_after=rejected.problem.requeue_after)
         if memory.terminating and result.requeue_after is None:
-            await self.forget(key)
+            await self._forget(key)
         return result
 
     async def _remember(self, key: Key, raw: Manifest) -> MemoryT:
         """Return the object's `Memory`. Create a new one if the object is new or was recreated."""
         memory = self._memories.get(key)
         if memory is None or memory.uid != raw["metadata"]["uid"]:
-            await self.forget(key)
+            await self._forget(key)
             memory = self.memory_type(key=key, uid=raw["metadata"]["uid"], status_changed_at=self._clock.monotonic())
             self._memories[key] = memory
             self._on_object(key, raw)  # Export the stored status. That of a finished object is not computed again.
@@ -353,8 +350,8 @@ class BaseController(ABC, Generic[MemoryT]):
         self._report_ignored_annotations(memory, raw)
         return memory
 
-    async def forget(self, key: Key) -> None:
-        """Drop the memory, metrics and connections of an object that was deleted or belongs to another shard."""
+    async def _forget(self, key: Key) -> None:
+        """Drop the memory, metrics and connections of an object that was deleted or recreated."""
         if memory := self._memories.pop(key, None):
             self._set_dependencies(memory)
             self._on_object(key, None)
@@ -435,7 +432,7 @@ class BaseController(ABC, Generic[MemoryT]):
                 self._events.emit(raw, "Warning", "AnnotationIgnored", warning)
         memory.annotation_warnings = warnings
 
-    async def report_too_large(self, key: Key, error: TooLarge) -> None:
+    async def _report_too_large(self, key: Key, error: TooLarge) -> None:
         """Report an oversized object or list in an event and in the status."""
         memory = self._memories.get(key)
         uid = memory.uid if memory else error.details.get("uid")
@@ -445,7 +442,7 @@ class BaseController(ABC, Generic[MemoryT]):
             "If a list is too large, delete the objects in it that are no longer needed."
         )
         self._events.emit(_reference(key, uid), "Warning", INPUT_TOO_LARGE, message)
-        # An object without a `Memory` may belong to another shard, so its status must not be written.
+        # Without a `Memory`, the object was never read, so the labels of its metrics are unknown.
         if memory is not None:
             await self._mark_stale(memory, INPUT_TOO_LARGE, message)
 
@@ -486,7 +483,7 @@ class BaseController(ABC, Generic[MemoryT]):
         phase = self.unknown_phase
         try:
             raw = await self._kube.get(resource, key.namespace, key.name)
-            if raw is None or ShardAssignment.of(raw).shard != self._shard:
+            if raw is None:
                 return
             if self._keeps_phase(raw):
                 phase = None

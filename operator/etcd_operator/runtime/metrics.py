@@ -10,7 +10,6 @@ from functools import partial
 import prometheus_client as prometheus
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from etcd_operator.api.resource import DEFAULT_SHARD
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key
@@ -23,8 +22,7 @@ RECONCILE_BUCKETS_SECONDS = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 3
 class Metrics:
     """All metrics of one operator. Only the counters may be used outside the controllers' event loop."""
 
-    def __init__(self, *, shard: str = DEFAULT_SHARD, shards: Iterable[str] = ()) -> None:
-        """`shard` is the shard of this replica. `shards` are the names of all shards except the default one."""
+    def __init__(self) -> None:
         self.registry = registry = prometheus.CollectorRegistry()
         prometheus.ProcessCollector(registry=registry)
         self._reconciles = prometheus.Histogram(
@@ -62,15 +60,6 @@ class Metrics:
         self._leader = prometheus.Gauge(
             f"{PREFIX}_leader", "1 if this replica is the leader, otherwise 0.", registry=registry
         )
-        shard_leader = prometheus.Gauge(
-            f"{PREFIX}_shard_leader",
-            "1 if this replica is the leader of the shard, otherwise 0. Every replica has a series for every shard.",
-            ("shard",),
-            registry=registry,
-        )
-        for name in (DEFAULT_SHARD, *shards):
-            shard_leader.labels(name)
-        self._own_shard_leader = shard_leader.labels(shard)
         self._objects = ObjectCollector()
         registry.register(self._objects)
         self._cache_collector = _CacheCollector()
@@ -94,7 +83,6 @@ class Metrics:
     def set_leader(self, is_leader: bool) -> None:
         """Record a change of leadership. Only the leader exports the metrics about custom resources."""
         self._leader.set(is_leader)
-        self._own_shard_leader.set(is_leader)
         if not is_leader:
             self._objects.clear()
 

@@ -3,17 +3,14 @@
 An invalid value aborts startup with a message that names the variable. Values are never clamped or corrected.
 """
 
-import json
 import socket
 import sys
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import BeforeValidator, Field, ValidationError, ValidationInfo, field_validator
+from pydantic import BeforeValidator, Field, ValidationError
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
-from etcd_operator.api.resource import DEFAULT_SHARD, ShardName
-from etcd_operator.core.kube.shards import Shard
 from etcd_operator.core.networks import Network
 
 OWN_NAMESPACE_FILE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
@@ -40,10 +37,6 @@ def _split_names(value: object) -> object:
     if not isinstance(value, str):
         return value
     return tuple(dict.fromkeys(name.strip() for name in value.split(",") if name.strip()))
-
-
-def _parse_json(value: object) -> object:
-    return json.loads(value) if isinstance(value, str) else value
 
 
 class Settings(BaseSettings):
@@ -76,13 +69,9 @@ class Settings(BaseSettings):
     #: When clusters restart after an operator upgrade that changes their pods: `Automatic`, or `Manual` to wait for
     #: the approval of each cluster.
     rollout_mode: Literal["Automatic", "Manual"] = "Automatic"
-    #: Maximum number of clusters in this shard that restart at the same time after an operator upgrade.
+    #: Maximum number of clusters that restart at the same time after an operator upgrade.
     rollout_max_concurrent: int = Field(default=1, ge=1)
-    #: The shards beside the default one, as the JSON form of the chart value `shards`. All shards need the same list.
-    shards: Annotated[tuple[Shard, ...], NoDecode, BeforeValidator(_parse_json)] = ()
-    #: The shard that this process belongs to: `default`, or a name in `SHARDS`.
-    shard_name: ShardName = DEFAULT_SHARD
-    #: Name of the leader election Lease. Shards other than the default one append a hyphen and their name.
+    #: Name of the leader election Lease.
     lease_name: DnsName = "external-etcd-operator"
     #: Namespace of the Lease. Defaults to the pod's namespace.
     lease_namespace: DnsLabel = Field(default_factory=_own_namespace)
@@ -106,25 +95,6 @@ class Settings(BaseSettings):
     agent_pull_secrets: Annotated[tuple[DnsName, ...], NoDecode, BeforeValidator(_split_names)] = ()
     #: DNS domain of the Kubernetes cluster, such as cluster.local. Discovered automatically by default.
     cluster_domain: DnsName | None = None
-
-    @field_validator("shards")
-    @classmethod
-    def _validate_shards(cls, shards: tuple[Shard, ...]) -> tuple[Shard, ...]:
-        names = [DEFAULT_SHARD, *(shard.name for shard in shards)]
-        if len(set(names)) != len(names):
-            raise ValueError(f"each shard needs a unique name other than {DEFAULT_SHARD}")
-        return shards
-
-    @field_validator("shard_name")
-    @classmethod
-    def _validate_shard_name(cls, name: str, info: ValidationInfo) -> str:
-        if name != DEFAULT_SHARD and all(shard.name != name for shard in info.data.get("shards", ())):
-            raise ValueError(f"the name must be {DEFAULT_SHARD} or one of the names in SHARDS")
-        return name
-
-    def lease_name_of(self, shard: str) -> str:
-        """Return the name of a shard's Lease. The chart's Role uses the same rule."""
-        return self.lease_name if shard == DEFAULT_SHARD else f"{self.lease_name}-{shard}"
 
     @classmethod
     def from_environment(cls) -> "Settings":

@@ -10,10 +10,9 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
-from etcd_operator.api.resource import DEFAULT_SHARD
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.conditions import STALE_REASONS, as_json, find_condition
-from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, OPERATOR_SHARD_LABEL, SKIP_ROLLOUT, Manifest
+from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.members import CONTAINER, is_hibernated
@@ -50,32 +49,6 @@ class NextStep:
     command: str
 
 
-def shard_name(overview: Overview) -> str | None:
-    """Return the operator shard that manages the cluster or has just released it, or None if there are no shards."""
-    if assignment := overview.cluster.status.shard:
-        return assignment.name
-    is_sharded = any(_shard_of(operator) != DEFAULT_SHARD for operator in overview.operators or ())
-    return DEFAULT_SHARD if is_sharded else None
-
-
-def _shard_of(operator: Workload) -> str:
-    labels = (operator.spec.get("selector") or {}).get("matchLabels") or {}
-    return str(labels.get(OPERATOR_SHARD_LABEL, DEFAULT_SHARD))
-
-
-def _operator_problem(overview: Overview) -> str | None:
-    assignment = overview.cluster.status.shard
-    if assignment and assignment.state != "Active":
-        return f"The cluster has left shard {assignment.name} of the operator, and no other shard manages it yet."
-    if overview.operators is None:
-        return None
-    shard = shard_name(overview)
-    operators = [operator for operator in overview.operators if shard in (None, _shard_of(operator))]
-    if any(operator.status.get("readyReplicas") for operator in operators):
-        return None
-    return f"No operator pod of shard {shard} is ready." if shard else "No operator pod is ready."
-
-
 def stale_reasons(overview: Overview) -> list[str]:
     """Return the reasons to suspect that the cluster's status is out of date.
 
@@ -83,8 +56,8 @@ def stale_reasons(overview: Overview) -> list[str]:
     """
     cluster = overview.cluster
     reasons = []
-    if problem := _operator_problem(overview):
-        reasons.append(problem)
+    if overview.operators is not None and not any(item.status.get("readyReplicas") for item in overview.operators):
+        reasons.append("No operator pod is ready.")
     if any(condition.reason in STALE_REASONS for condition in cluster.status.conditions):
         reasons.append("The operator cannot reconcile the cluster.")
     if cluster.status.observed_generation != cluster.metadata.generation:

@@ -23,7 +23,6 @@ from kubectl_etcd.model.overview import (
     failed_backup,
     next_steps,
     other_findings,
-    shard_name,
     stale_reasons,
     unfinished_rollout_reason,
 )
@@ -52,19 +51,18 @@ def cluster_view(overview: Overview) -> Group:
 
 
 def list_view(overviews: Sequence[Overview], *, all_namespaces: bool) -> Group:
-    headers = ("NAMESPACE", "NAME", "STATUS", "QUORUM", "LEADER", "VERSION", "DATABASE", "SHARD")
+    headers = ("NAMESPACE", "NAME", "STATUS", "QUORUM", "LEADER", "VERSION", "DATABASE")
     rows: list[tuple[object, ...]] = []
     steps = []
     for overview in overviews:
         metadata = overview.cluster.metadata
         status = overview.cluster.status
-        details = (status.quorum, status.leader, status.version, _database(overview), shard_name(overview))
+        details = (status.quorum, status.leader, status.version, _database(overview))
         rows.append((metadata.namespace, metadata.name, _phase(overview), *details))
         if status.phase != "Ready" or stale_reasons(overview) or status.operator_rollout:
             steps.append(NextStep(f"Inspect {metadata.name}", f"kubectl etcd status {metadata.name} {overview.scope}"))
-    is_sharded = any(shard_name(overview) for overview in overviews)
-    columns = slice(0 if all_namespaces else 1, None if is_sharded else -1)
-    return Group(table(headers[columns], (row[columns] for row in rows)), _SIZE_NOTE, *steps_view(steps))
+    first = 0 if all_namespaces else 1
+    return Group(table(headers[first:], (row[first:] for row in rows)), _SIZE_NOTE, *steps_view(steps))
 
 
 def _phase(overview: Overview) -> Text:
@@ -121,8 +119,6 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
         yield "Binding", Text(f"{binding.metadata.namespace}/") + _related(binding)
     if not overview.bindings:
         yield "Bindings", _UNKNOWN if overview.bindings is None else "none"
-    if shard := shard_name(overview):
-        yield "Shard", shard
     for change in status.pending_changes:
         yield "Pending", change
     if status.operator_rollout:

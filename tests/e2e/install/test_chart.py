@@ -150,31 +150,3 @@ def test_only_an_operator_that_can_watch_is_rolled_out(
     assert_release_fails()
     assert pod_names(ready=True) == [working_pod]
     wait_for_repair(etcd)
-
-
-def test_cluster_moves_to_a_shard_and_back(
-    helm: Helm, cluster: kube.Cluster, namespace: str, operator_image: str
-) -> None:
-    def wait_for_assignment(assignment: dict[str, str] | None) -> None:
-        cluster.wait_for_one(
-            lambda item: item["status"].get("shard") == assignment, "etcdclusters", namespace, "sample", timeout=120
-        )
-
-    repository, _, tag = operator_image.rpartition(":")
-    values = {"image": {"repository": repository, "tag": tag}, "replicas": 1}
-    helm.run("install", OPERATOR, CHART, NAMESPACE, "--wait", "--take-ownership", "--force-conflicts", values=values)
-    etcd = Etcd(cluster=cluster, namespace=namespace, name="sample")
-    etcd.create(members=1)
-    container = etcd.container("sample-0")
-
-    shards = [{"name": "a", "selector": {"matchLabels": {"shard": "a"}}}]
-    upgrade = ("upgrade", OPERATOR, CHART, NAMESPACE, "--wait", "--force-conflicts", "--reset-values")
-    helm.run(*upgrade, values={**values, "shards": shards})
-    cluster.kubectl("label", "etcdcluster", "-n", namespace, "sample", "shard=a")
-    wait_for_assignment({"name": "a", "state": "Active"})
-    wait_for_repair(etcd)
-
-    helm.run(*upgrade, values=values)
-    wait_for_assignment(None)
-    wait_for_repair(etcd)
-    assert etcd.container("sample-0") == container

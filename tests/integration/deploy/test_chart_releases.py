@@ -93,31 +93,10 @@ def test_releases_coexist_unless_their_namespaces_overlap(helm: Helm) -> None:
         with pytest.raises(HelmError, match="namespace team-a already watches team-a"):
             deploy(helm, watchNamespaces=namespaces)
 
-
-def test_shards_can_be_added_and_removed(helm: Helm, kubectl: Kubectl) -> None:
-    def deployments() -> list[str]:
-        return kubectl.ok("get", "deployments", f"--namespace={OPERATOR}", "--output=name").split()
-
-    def is_allowed(verb: str, lease: str) -> bool:
-        account = f"system:serviceaccount:{OPERATOR}:{OPERATOR}"
-        attributes = {"group": "coordination.k8s.io", "resource": "leases", "namespace": OPERATOR}
-        review = {
-            "apiVersion": "authorization.k8s.io/v1",
-            "kind": "SubjectAccessReview",
-            "spec": {"user": account, "resourceAttributes": {**attributes, "verb": verb, "name": lease}},
-        }
-        return bool(
-            json.loads(kubectl.ok("create", "--filename=-", "--output=json", stdin=review))["status"]["allowed"]
-        )
-
-    deploy(helm)
-    deploy(helm, shards=[{"name": "a", "selector": {"matchLabels": {"tier": "a"}}}])
-    assert deployments() == [f"deployment.apps/{OPERATOR}-a", f"deployment.apps/{OPERATOR}-default"]
-    assert is_allowed("update", f"{OPERATOR}-a")
-    deploy(helm)
-    assert deployments() == [f"deployment.apps/{OPERATOR}"]
-    assert not is_allowed("update", f"{OPERATOR}-a")
-    assert is_allowed("get", f"{OPERATOR}-a")
+    # Releases in one namespace would share a Lease, so only one of them would work.
+    values = {"crds": NO_CRDS, "watchNamespaces": ["kube-public"]}
+    with pytest.raises(HelmError, match="invalid ownership metadata"):
+        helm.run("install", "second", CHART, f"--namespace={OPERATOR}", values=values)
 
 
 UNNEEDED_PERMISSIONS = (
@@ -132,6 +111,7 @@ UNNEEDED_PERMISSIONS = (
     "create clusterroles",
     "create serviceaccounts --subresource=token",
     "get leases",
+    f"get leases/other --namespace={OPERATOR}",
     "delete namespaces",
 )
 

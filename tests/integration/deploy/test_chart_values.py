@@ -10,14 +10,8 @@ from devtools.helm import Helm, HelmError
 from devtools.project import CHART, CRDS, OPERATOR
 from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.api.cluster.spec import ImageSpec
-from etcd_operator.core.kube.names import OPERATOR_SHARD_LABEL
 from etcd_operator.runtime.settings import Settings
 from localcluster import versions
-
-SHARDS = [
-    {"name": "a", "selector": {"matchLabels": {"tier": "1"}}},
-    {"name": "1", "selector": {"matchExpressions": [{"key": "example.com/tier", "operator": "Exists"}]}},
-]
 
 
 def render(kind: str, **values: Any) -> list[dict[str, Any]]:
@@ -115,38 +109,6 @@ def test_operator_parses_the_rendered_settings(monkeypatch: pytest.MonkeyPatch) 
     assert (settings.kube_api_qps, settings.kube_api_burst) == (20, 30)
 
 
-def test_each_shard_has_its_own_pods_budget_and_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    objects = Helm().template({"shards": SHARDS})
-    deployments = [item for item in objects if item["kind"] == "Deployment"]
-    pods = [deployment["spec"]["template"] for deployment in deployments]
-
-    def selected(selector: dict[str, Any]) -> list[str]:
-        labels = [pod["metadata"]["labels"] for pod in pods]
-        matching = [entry for entry in labels if selector["matchLabels"].items() <= entry.items()]
-        return [entry[OPERATOR_SHARD_LABEL] for entry in matching]
-
-    for kind in ("Deployment", "PodDisruptionBudget"):
-        by_name = {
-            item["metadata"]["name"]: selected(item["spec"]["selector"]) for item in objects if item["kind"] == kind
-        }
-        assert by_name == {f"{OPERATOR}-{name}": [name] for name in ("default", "a", "1")}
-    (policy,) = (item for item in objects if item["kind"] == "NetworkPolicy")
-    assert len(selected(policy["spec"]["podSelector"])) == 3
-
-    leases = []
-    for pod in pods:
-        for variable in pod["spec"]["containers"][0]["env"]:
-            monkeypatch.setenv(variable["name"], variable.get("value", ""))
-        settings = Settings.from_environment()
-        assert settings.shard_name == pod["metadata"]["labels"][OPERATOR_SHARD_LABEL]
-        assert [shard.model_dump(by_alias=True, exclude_none=True, mode="json") for shard in settings.shards] == SHARDS
-        leases.append(settings.lease_name_of(settings.shard_name))
-    (role,) = (item for item in objects if item["kind"] == "Role")
-    (writable,) = (rule["resourceNames"] for rule in role["rules"] if "update" in rule["verbs"])
-    assert sorted(writable) == sorted(set(leases))
-    assert len(writable) == 3
-
-
 def test_watched_namespaces_get_roles() -> None:
     objects = Helm().template({"watchNamespaces": ["a", "123"]})
     bindings = [item for item in objects if item["kind"].endswith("RoleBinding")]
@@ -167,11 +129,6 @@ def test_optional_cluster_role_grants_no_access_to_workloads() -> None:
         ({"bindings": {"etcdNetworks": ["10.0.0.0/33"]}}, "etcdNetworks"),
         ({"bindings": {"kubeconfigNetworks": ["300.0.0.0/8"]}}, "kubeconfigNetworks"),
         ({"rollout": {"maxConcurrent": 0}}, "maxConcurrent"),
-        ({"shards": [SHARDS[0], SHARDS[0]]}, "unique name"),
-        ({"shards": [{**SHARDS[0], "name": "default"}]}, "other than default"),
-        ({"shards": [{"name": "a", "selector": {}}]}, "selector of shard a is empty"),
-        ({"shards": [{"name": "a", "selector": {"tier": "a"}}]}, "tier"),
-        ({"shards": [{"name": "a", "selector": {"matchExpressions": [{"key": "k", "operator": "In"}]}}]}, "require"),
         ({"defaultImages": {"etcdRepository": "mirror.example/etcd:v3"}}, "Set defaultImages.etcdVersion"),
         ({"defaultImages": {"etcdRepository": "etcd:v3.7.3", "etcdVersion": "3.6.16"}}, "the same version"),
         ({"defaultImages": {"haproxy": "haproxy:3"}, "crds": {"enabled": False}}, "has no effect"),

@@ -66,7 +66,7 @@ def quota(percent: int) -> Series:
 
 
 LEADER = f"{gauges.PREFIX}_leader"
-SHARD_LEADER = f'{gauges.PREFIX}_shard_leader{{shard="a"}}'
+OTHER_LEADER = f'{gauges.PREFIX}_leader{{namespace="other"}}'
 WATCH = f'{gauges.PREFIX}_cache_synced{{kind="Job"}}'
 OPERATOR = {LEADER: ALWAYS}
 AVAILABLE = OPERATOR | available("True", Reason.QUORUM_HEALTHY)
@@ -161,9 +161,9 @@ CASES: dict[str, tuple[Series, list[str]]] = {
         ["EtcdOperatorRolloutFailed"],
     ),
     "operator-failover": ({LEADER: "1x9 0 0 1x18"}, []),
-    "shard-failover": (OPERATOR | {SHARD_LEADER: "1x9 0 0 1x18"}, []),
-    "shard-without-leader": (OPERATOR | {SHARD_LEADER: NEVER}, ["EtcdOperatorShardNoLeader"]),
-    "no-shard-has-leader": ({LEADER: NEVER, SHARD_LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
+    "other-installation-failover": (OPERATOR | {OTHER_LEADER: "1x9 0 0 1x18"}, []),
+    "other-installation-without-leader": (OPERATOR | {OTHER_LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
+    "no-installation-has-leader": ({LEADER: NEVER, OTHER_LEADER: NEVER}, ["EtcdOperatorNoLeader"]),
     "watch-fails": (OPERATOR | {WATCH: AT_FIRST, WATCH.replace("Job", "Pod"): ALWAYS}, ["EtcdOperatorWatchesFailing"]),
     "watch-flaps": (OPERATOR | {WATCH: " ".join(["0 1"] * 15)}, ["EtcdOperatorWatchesFailing"]),
     "watch-recovers": (OPERATOR | {WATCH: "1x9 0x4 1x15"}, []),

@@ -1,4 +1,4 @@
-"""Tests leader election and failover time with two operator processes."""
+"""Tests leader election, failover time and separate installations with two operator processes."""
 
 import asyncio
 import signal
@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import LEASES
+from etcd_operator.clients.kube.resources import ETCDCLUSTERS, LEASES, STATEFULSETS
+from integration.api_server import ApiServer
 from integration.faulty_proxy import FaultyProxy
 from integration.operator_process import Replica, Start, start
 from integration.running_operator import etcd_cluster, has_members
-from integration.support import until
+from integration.support import MakeUser, until
 
 pytestmark = pytest.mark.merge
 
@@ -119,3 +120,47 @@ async def test_standby_and_leader_exit_with_zero_on_graceful_stop(
     leader, standby = await two_replicas(start, admin_kubeconfig, kube, namespace)
     assert await standby.end(signal.SIGTERM) == 0
     assert await leader.end(signal.SIGINT) == 0
+
+
+async def test_installations_with_different_namespaces_do_not_interfere(
+    start: Start, api_server: ApiServer, make_user: MakeUser, kube: Kube, namespace: str
+) -> None:
+    """Both may write everywhere, so that RBAC hides nothing. Each user has the name of its watched namespace."""
+
+    async def install(team: str) -> Replica:
+        home = f"{team}-operator"
+        for name in (team, home):
+            await kube.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+        await kube.create(etcd_cluster(team, "existing"))
+        replica: Replica = await start(
+            await make_user([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}], name=team),
+            "integration.real_operator",
+            WATCH_NAMESPACES=team,
+            LEASE_NAMESPACE=home,
+            POD_NAMESPACE=home,
+            CLUSTER_DOMAIN="cluster.local",
+            AGENT_IMAGE="operator:1",
+        )
+        await replica.waits("election.leading", seconds=60)
+        return replica
+
+    async def is_served(team: str, name: str) -> bool:
+        return await kube.get(STATEFULSETS, team, name) is not None
+
+    red, blue = f"{namespace}-red", f"{namespace}-blue"
+    api_server.mark_audit()
+    red_operator, blue_operator = await asyncio.gather(install(red), install(blue))
+    await until(lambda: is_served(red, "existing"))
+    await until(lambda: is_served(blue, "existing"))
+
+    assert await red_operator.end(signal.SIGTERM) == 0
+    unmanaged = await kube.create(etcd_cluster(red, "new"))
+    await kube.create(etcd_cluster(blue, "new"))
+    await until(lambda: is_served(blue, "new"))
+    assert await blue_operator.end(signal.SIGTERM) == 0
+
+    for team in (red, blue):
+        writes = [record for record in api_server.audit(team) if record["verb"] not in ("get", "list", "watch")]
+        assert {record["objectRef"].get("namespace") for record in writes} == {team, f"{team}-operator"}
+    assert await kube.get(ETCDCLUSTERS, red, "new") == unmanaged
+    assert not blue_operator.logged("operator.leadership_lost")

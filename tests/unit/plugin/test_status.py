@@ -32,17 +32,11 @@ RECONCILE_FAILED = {
     "observedGeneration": 1,
     "lastTransitionTime": "2026-01-01T00:00:00Z",
 }
-IN_SHARD_A = {"name": "a", "state": "Active"}
 
 
 @pytest.fixture(autouse=True)
 def plain_output(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TTY_COMPATIBLE", "0")
-
-
-def operator(shard: str, *, ready: int = 1) -> Workload:
-    selector = {"matchLabels": {"externaletcd.io/operator-shard": shard}}
-    return Workload({"spec": {"selector": selector}, "status": {"readyReplicas": ready}})
 
 
 def show(**changes: Any) -> str:
@@ -100,9 +94,6 @@ def test_healthy_cluster() -> None:
     [
         ({"operators": [Workload({})]}, "No operator pod is ready."),
         ({"operators": []}, "No operator pod is ready."),
-        ({"cluster": cluster(shard=IN_SHARD_A)}, "No operator pod of shard a is ready."),
-        ({"operators": [operator("default", ready=0), operator("a")]}, "No operator pod of shard default is ready."),
-        ({"cluster": cluster(shard={"name": "a", "state": "Released"})}, "has left shard a"),
         ({"cluster": cluster(observedGeneration=0)}, "has not processed the current spec"),
         ({"cluster": cluster(conditions=[RECONCILE_FAILED])}, "The operator cannot reconcile the cluster."),
         ({"pods": pods()[:2]}, "have no ready pod: a-2."),
@@ -186,16 +177,6 @@ def test_operator_rollout_is_shown_with_the_command_that_continues_it(reason: st
     assert "Operator rollout:  proxy" in output
     assert f"kubectl annotate etcdcluster a --overwrite externaletcd.io/{annotation}=abc -n team" in output
     assert f"Ready ({reason})" in terminal.render(list_view([replace(HEALTHY, cluster=outdated)], all_namespaces=False))
-
-
-def test_shard_is_shown_only_if_the_operator_has_shards() -> None:
-    operators = [operator("default", ready=0), operator("a")]
-    sharded = replace(HEALTHY, cluster=cluster(shard=IN_SHARD_A), operators=operators)
-    assert "Shard:         a\n" in terminal.render(cluster_view(sharded))
-    assert "stale" not in terminal.render(cluster_view(sharded))
-    assert "SHARD" in terminal.render(list_view([sharded], all_namespaces=False))
-    assert "Shard" not in show()
-    assert "SHARD" not in terminal.render(list_view([HEALTHY], all_namespaces=False))
 
 
 def test_defragmentation_is_shown() -> None:

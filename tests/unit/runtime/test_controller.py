@@ -10,7 +10,6 @@ from etcd_operator.clients.kube.errors import Conflict, TooLarge
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import CONFLICT_RETRY_SECONDS, BaseController, Key, Memory, Result
-from etcd_operator.runtime.shards import ShardGate
 from support.fakes.api import Api
 from support.fakes.context import make_context
 
@@ -137,17 +136,13 @@ async def test_ignored_annotation_is_reported_once(field: str, key: str, value: 
     assert advice in event
 
 
-@pytest.mark.parametrize("through_gate", [False, True])
-async def test_oversized_object_is_reported_in_an_event(monkeypatch: pytest.MonkeyPatch, through_gate: bool) -> None:
+async def test_oversized_object_is_reported_in_an_event(monkeypatch: pytest.MonkeyPatch) -> None:
     async def get(*_: object) -> None:
         raise TooLarge("the object a has more than 20000 values", request="GET /a", metadata={"uid": "u"})
 
     controller = Recorder()
     monkeypatch.setattr(controller.api, "get", get)
-    gate = ShardGate(make_context(controller.api))
     with pytest.raises(TooLarge):
-        await (
-            gate.reconcile(controller, KEY, changed=True) if through_gate else controller.reconcile(KEY, changed=True)
-        )
+        await controller.reconcile(KEY, changed=True)
     (event,) = controller.api.events
     assert event.startswith("InputTooLarge: Cannot read the response to GET /a: the object a has more than 20000")

@@ -85,19 +85,3 @@ def test_invalid_value_error_is_one_line_and_names_variable(name: str, value: st
     assert sentence.startswith(f"{name} has the invalid value {value.split(',')[-1]!r}. ")
     assert why in sentence
     assert "\n" not in sentence
-
-
-@pytest.mark.parametrize(
-    ("variables", "why"),
-    [
-        ({"SHARDS": "tier=a"}, "SHARDS has the invalid value"),
-        ({"SHARDS": '[{"name": "a", "selector": {}}]'}, "needs matchLabels or matchExpressions"),
-        ({"SHARDS": '[{"name": "a", "selector": {"matchLabel": {"k": "v"}}}]'}, "Extra inputs"),
-        ({"SHARDS": '[{"name": "a", "selector": {"matchExpressions": [{"key": "k", "operator": "In"}]}}]'}, "require"),
-        ({"SHARDS": '[{"name": "default", "selector": {"matchLabels": {"k": "v"}}}]'}, "other than default"),
-        ({"SHARD_NAME": "a"}, "one of the names in SHARDS"),
-    ],
-)
-def test_invalid_shards_are_rejected(variables: dict[str, str], why: str) -> None:
-    with pytest.raises(SettingsError, match=why):
-        read(variables)

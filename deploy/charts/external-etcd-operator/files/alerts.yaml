@@ -319,9 +319,11 @@ groups:
         Pod {{ $labels.namespace }}/{{ $labels.pod }} notices changes late or not at all.
         Run: kubectl logs {{ $labels.pod }} -n {{ $labels.namespace }}
 
+  # The second term finds an installation without a leader while another installation has one.
   - alert: EtcdOperatorNoLeader
     expr: |
       absent(external_etcd_operator_leader == 1)
+      or (max by (namespace) (external_etcd_operator_leader) == 0 and on () external_etcd_operator_leader == 1)
     for: 5m
     labels:
       severity: critical
@@ -330,17 +332,3 @@ groups:
       description: >-
         Failed members are not replaced, backups do not start, and certificates are not renewed.
         Run: kubectl get pods -A -l app.kubernetes.io/name=external-etcd-operator
-
-  # Every replica has a series for every shard, so the alert also fires for a shard that has no pod.
-  - alert: EtcdOperatorShardNoLeader
-    expr: |
-      max by (namespace, shard) (external_etcd_operator_shard_leader) == 0
-      and on () external_etcd_operator_leader == 1
-    for: 5m
-    labels:
-      severity: critical
-    annotations:
-      summary: A shard of the etcd operator has no leader.
-      description: >-
-        The clusters of shard {{ $labels.shard }} are not managed, and their status is out of date.
-        Run: kubectl get pods -A -l externaletcd.io/operator-shard={{ $labels.shard }}

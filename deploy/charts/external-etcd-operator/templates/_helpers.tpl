@@ -11,27 +11,6 @@ external-etcd-operator
 app.kubernetes.io/name: external-etcd-operator
 {{- end }}
 
-{{/* The names of all shards, separated by spaces. */}}
-{{- define "external-etcd-operator.shardNames" -}}
-default{{ range .Values.shards }} {{ .name }}{{ end }}
-{{- end }}
-
-{{/*
-The name of a shard's Deployment and PodDisruptionBudget, and the labels that select its pods. With shards, the default
-shard needs a narrower selector. Its Deployment then has another name, because a selector is immutable.
-Arguments: root (the chart's context) and name.
-*/}}
-{{- define "external-etcd-operator.shardObjectName" -}}
-{{ include "external-etcd-operator.name" .root }}{{ if .root.Values.shards }}-{{ .name }}{{ end }}
-{{- end }}
-
-{{- define "external-etcd-operator.shardLabels" -}}
-{{ include "external-etcd-operator.selectorLabels" .root }}
-{{- if .root.Values.shards }}
-externaletcd.io/operator-shard: {{ quote .name }}
-{{- end }}
-{{- end }}
-
 {{- define "external-etcd-operator.labels" -}}
 {{ include "external-etcd-operator.selectorLabels" . }}
 app.kubernetes.io/part-of: external-etcd-operator

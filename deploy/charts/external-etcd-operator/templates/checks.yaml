@@ -12,21 +12,6 @@
 {{- end }}
 {{- end }}
 
-{{- $shards := include "external-etcd-operator.shardNames" . | splitList " " }}
-{{- if ne (len $shards) (len (uniq $shards)) }}
-{{- fail "Two shards have the same name. Give each entry of shards a unique name other than default, which always exists." }}
-{{- end }}
-{{- range .Values.shards }}
-{{- if not (or .selector.matchLabels .selector.matchExpressions) }}
-{{- fail (printf "The selector of shard %s is empty. Set matchLabels or matchExpressions. The default shard manages all clusters that match no selector." .name) }}
-{{- end }}
-{{- range .selector.matchExpressions }}
-{{- if eq (has .operator (list "In" "NotIn")) (empty .values) }}
-{{- fail (printf "The shard selector for the label %s is invalid. In and NotIn require values, and Exists and DoesNotExist must have none." .key) }}
-{{- end }}
-{{- end }}
-{{- end }}
-
 {{- /* Each release elects its own leader, so two releases must never manage the same EtcdCluster. */}}
 {{- if .Values.checkOverlap }}
 {{- $name := include "external-etcd-operator.name" . }}

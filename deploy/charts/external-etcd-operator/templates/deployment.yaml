@@ -1,11 +1,7 @@
-{{- range include "external-etcd-operator.shardNames" . | splitList " " }}
-{{- $shard := dict "root" $ "name" . }}
-{{- with $ }}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "external-etcd-operator.shardObjectName" $shard }}
+  name: {{ include "external-etcd-operator.name" . }}
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "external-etcd-operator.labels" . | nindent 4 }}
@@ -14,7 +10,7 @@ spec:
   replicas: {{ .Values.replicas }}
   selector:
     matchLabels:
-      {{- include "external-etcd-operator.shardLabels" $shard | nindent 6 }}
+      {{- include "external-etcd-operator.selectorLabels" . | nindent 6 }}
   strategy:
     rollingUpdate:
       maxSurge: 1
@@ -22,7 +18,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (include "external-etcd-operator.shardLabels" $shard | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "external-etcd-operator.selectorLabels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
         {{- merge (dict "kubectl.kubernetes.io/default-container" "operator") .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
@@ -61,12 +57,6 @@ spec:
         {{- with .Values.imagePullSecrets }}
         - name: AGENT_PULL_SECRETS
           value: "{{ range $index, $secret := . }}{{ if $index }},{{ end }}{{ $secret.name }}{{ end }}"
-        {{- end }}
-        {{- with .Values.shards }}
-        - name: SHARD_NAME
-          value: {{ quote $shard.name }}
-        - name: SHARDS
-          value: {{ toJson . | quote }}
         {{- end }}
         {{- with .Values.bindings.etcdNetworks }}
         - name: ETCD_NETWORKS
@@ -116,5 +106,3 @@ spec:
       {{- dict $field . | toYaml | nindent 6 }}
       {{- end }}
       {{- end }}
-{{- end }}
-{{- end }}

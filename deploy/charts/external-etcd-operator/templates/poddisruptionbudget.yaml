@@ -1,11 +1,7 @@
-{{- range include "external-etcd-operator.shardNames" . | splitList " " }}
-{{- $shard := dict "root" $ "name" . }}
-{{- with $ }}
----
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "external-etcd-operator.shardObjectName" $shard }}
+  name: {{ include "external-etcd-operator.name" . }}
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "external-etcd-operator.labels" . | nindent 4 }}
@@ -15,6 +11,4 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      {{- include "external-etcd-operator.shardLabels" $shard | nindent 6 }}
-{{- end }}
-{{- end }}
+      {{- include "external-etcd-operator.selectorLabels" . | nindent 6 }}

@@ -1,5 +1,5 @@
 {{- $name := include "external-etcd-operator.name" . }}
-{{- $ownRules := tpl (.Files.Get "files/rbac/own-namespace.yaml") . }}
+{{- $ownRules := .Files.Get "files/rbac/own-namespace.yaml" }}
 {{- $watchedRules := .Files.Get "files/rbac/watched-namespace.yaml" }}
 {{- $clusterRules := .Files.Get "files/rbac/cluster.yaml" }}
 {{ include "external-etcd-operator.boundRole" (dict "root" . "name" (print $name "-runtime") "namespace" .Release.Namespace "rules" $ownRules) }}

@@ -48,7 +48,6 @@ from etcd_operator.core.kube.conditions import (
     conditions,
     find_condition,
     transition_events,
-    without_assignment,
 )
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import certificate_digest
@@ -333,7 +332,7 @@ def _without_revisions(status: Manifest) -> Manifest:
         {**condition, "message": ""} if condition["reason"] in COMPARISON_REASONS else condition
         for condition in status.get("conditions") or ()
     ]
-    return {**without_assignment(status), "message": "", "conditions": stable_conditions}
+    return {**status, "message": "", "conditions": stable_conditions}
 
 
 def _arguments(observed: Observation, desired: EtcdClientConfig | None, problem: Problem | None) -> tuple[str, ...]:

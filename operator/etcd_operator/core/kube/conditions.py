@@ -111,12 +111,7 @@ def as_json(status: ApiModel) -> dict[str, Any]:
 
 def has_changed(raw: Manifest, status: ApiModel) -> bool:
     """Return whether the status differs from the stored one and must be written."""
-    return without_assignment(as_json(status)) != without_assignment(raw.get("status") or {})
-
-
-def without_assignment(status: Manifest) -> Manifest:
-    """Return a serialized status without `shard`. Only `runtime.shards` writes that field, so controllers ignore it."""
-    return {key: value for key, value in status.items() if key != "shard"}
+    return as_json(status) != (raw.get("status") or {})
 
 
 def status_manifest(raw: Manifest, status: Manifest) -> Manifest:
@@ -126,5 +121,5 @@ def status_manifest(raw: Manifest, status: Manifest) -> Manifest:
         "apiVersion": raw["apiVersion"],
         "kind": raw["kind"],
         "metadata": {"name": metadata["name"], "namespace": metadata["namespace"], "uid": metadata["uid"]},
-        "status": without_assignment(status),
+        "status": status,
     }

@@ -25,8 +25,6 @@ MANAGED_BY_LABEL = "app.kubernetes.io/managed-by"
 SERVING_LABEL = f"{GROUP}/serving"
 #: On member pods: the proxy uses only the pods with "true". The operator sets "false" on a member with a slow disk.
 PREFERRED_LABEL = f"{GROUP}/preferred"
-#: On the operator's pods, set by the chart if there are shards: the name of their shard.
-OPERATOR_SHARD_LABEL = f"{GROUP}/operator-shard"
 #: On pods, set by the StatefulSet controller: their own name.
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 

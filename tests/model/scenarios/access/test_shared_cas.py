@@ -36,7 +36,7 @@ def spec(client: Manifest = CORP, peer: Manifest = MANAGED, shared_with: str = "
 
 
 class Tenants:
-    """Two clusters with separate operator processes, like two shards. Issuers corp and alias have the same root."""
+    """Two clusters that are reconciled independently. Issuers corp and alias have the same root."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, namespaces: tuple[str, str] = ("red", "blue")) -> None:
         self.first, self.second = self.worlds = [IssuerWorld(namespace) for namespace in namespaces]

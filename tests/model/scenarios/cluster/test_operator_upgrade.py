@@ -9,7 +9,6 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.state.fleet import PLACE_TIMEOUT, ROLLOUT_TIMEOUT
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.shards import Shard, ShardSelector
 from etcd_operator.runtime.controller import Key
 from model.scenarios.builders import MEMORY, condition, run, run_until, spec, steady_cluster
 from model.simulator.fleet import Fleet
@@ -199,20 +198,6 @@ def test_rejected_pod_is_reverted_and_stops_the_fleet(start: Start, monkeypatch:
     world.kubernetes.admits = lambda pod: True
     fleet.annotate("a", n.RESTART, "again")
     fleet.run_until(a=CURRENT, b=CURRENT)
-
-
-def test_cluster_of_another_shard_does_not_delay_the_rollout(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    fleet = start(a=spec(1), b=spec(1))
-    other = fleet.worlds["a"].cluster
-    assert other is not None
-    other["metadata"]["labels"] = {"shard": "other"}
-    fleet.settings = {"shards": (Shard(name="other", selector=ShardSelector(match_labels={"shard": "other"})),)}
-    fleet.restart_operator()
-    change_member_pod(monkeypatch)
-    for _ in range(5):
-        fleet.reconcile("b")
-        fleet.tick()
-    assert condition(fleet.worlds["b"], "UpToDate")["reason"] in (IN_PROGRESS, CURRENT)
 
 
 def test_manual_mode_restarts_only_the_approved_cluster(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,16 +4,8 @@
   verbs: [create]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
-  resourceNames:
-  - external-etcd-operator
-  {{- range .Values.shards }}
-  - external-etcd-operator-{{ .name }}
-  {{- end }}
-  verbs: [patch, update]
-# Not restricted by name: a shard reads the Lease of a removed shard before it takes over that shard's objects.
-- apiGroups: [coordination.k8s.io]
-  resources: [leases]
-  verbs: [get]
+  resourceNames: [external-etcd-operator]
+  verbs: [get, patch, update]
 # Read the operator's own pod, whose image the helper pods use.
 - apiGroups: [""]
   resources: [pods]

@@ -27,7 +27,6 @@ from etcd_operator.controllers.cluster.state.fleet import (
     is_queued,
     next_clusters,
 )
-from etcd_operator.core.kube.shards import select_shard
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Context
 
@@ -38,7 +37,7 @@ LIST_INTERVAL = timedelta(seconds=30)
 
 
 class Fleet:
-    """The rollout state of all clusters of this shard.
+    """The rollout state of all clusters that this operator watches.
 
     Call `turn` and `record` without an await between them. Otherwise, two reconciles could both start a rollout when
     the limit allows only one more.
@@ -145,8 +144,7 @@ class Fleet:
                 # The Role in a watched namespace is deleted with the namespace.
                 if namespace is None:
                     raise
-        shard, shards = self._settings.shard_name, self._settings.shards
-        return [live for live in clusters if not live.is_terminating and select_shard(live.raw, shards) == shard]
+        return [live for live in clusters if not live.is_terminating]
 
 
 def _name_of(cluster: EtcdCluster) -> ClusterName:

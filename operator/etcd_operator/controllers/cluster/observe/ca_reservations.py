@@ -22,7 +22,7 @@ async def list_rival_reservations(
 ) -> tuple[RivalReservation, ...] | None:
     """Return the reservations that compete with the undecided ones, or None if it has none or the list failed.
 
-    The list is always live. The watch cache could lack a reservation that another shard has just published.
+    The list is always live. The watch cache could lack a reservation that another cluster has just published.
     """
     open_states = ("Requested", "Refused") if cluster.spec.tls.shared_with_namespaces else ("Requested",)
     undecided = [

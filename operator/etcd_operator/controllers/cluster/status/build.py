@@ -53,7 +53,7 @@ from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.controllers.cluster.status.spec_warnings import spec_warning_condition
 from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.etcd.options import version_number
-from etcd_operator.core.kube.conditions import ConditionState, conditions, without_assignment
+from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import CLUSTER_LABEL
 from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.problem import sentences
@@ -203,7 +203,7 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
         {key: value for key, value in member.items() if key not in VOLATILE_MEMBER_FIELDS}
         for member in fields.get("members") or []
     ]
-    return {**without_assignment(fields), "members": members}
+    return {**fields, "members": members}
 
 
 def _member_status(state: ClusterState, member: MemberState, reports: Reports, external: str | None) -> MemberStatus:

@@ -7,7 +7,7 @@ status.
 1. The cluster publishes the reservation as Requested. The CA of an issuer is still unknown.
 2. Unless the issuer itself is taken, a probe reveals its CA: a request whose private key is discarded.
 3. The reservation is accepted if a list that started after its publication shows no competing reservation. Of two
-   clusters that do this at once, even in different shards, at least one sees the other. The younger one is refused.
+   clusters that do this at once, at least one sees the other. The younger one is refused.
 
 An accepted reservation is never checked again, so no other cluster can stop a renewal.
 """
