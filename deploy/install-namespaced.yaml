@@ -78,14 +78,9 @@ rules:
   resourceNames:
   - external-etcd-operator
   verbs:
+  - get
   - patch
   - update
-- apiGroups:
-  - coordination.k8s.io
-  resources:
-  - leases
-  verbs:
-  - get
 - apiGroups:
   - ''
   resources:

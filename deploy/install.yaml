@@ -712,27 +712,6 @@ spec:
                   for the API server.
                 maxLength: 512
                 type: string
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               stackedEtcd:
                 description: 'Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on every
                   node.'
@@ -1492,27 +1471,6 @@ spec:
                 description: etcd revision at the start of the snapshot. The backup contains all writes up to this
                   revision.
                 type: integer
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               size:
                 anyOf:
                 - type: integer
@@ -2424,27 +2382,6 @@ spec:
                 maxItems: 32
                 type: array
                 x-kubernetes-list-type: atomic
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               sizeTrend:
                 description: Recent change in snapshot size, such as +12% in 7d.
                 maxLength: 512
@@ -6138,27 +6075,6 @@ spec:
                 description: Label selector of the members' pods, for the scale subresource.
                 maxLength: 512
                 type: string
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               toleratedFailures:
                 description: Number of additional members that can fail without loss of quorum.
                 type: integer
@@ -7071,27 +6987,6 @@ spec:
                   delete it.
                 maxLength: 512
                 type: string
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               source:
                 description: The selected backup. Newer backups do not change the selection.
                 properties:
@@ -8023,27 +7918,6 @@ spec:
                 description: Name of the EtcdRestore that loads the snapshot into the target.
                 maxLength: 512
                 type: string
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               source:
                 description: The source at the time of the last check. Omitted if that check could not read it.
                 properties:
@@ -8946,27 +8820,6 @@ spec:
                 description: Name of the EtcdBackup of the pre-restore data. It is retained until you delete it.
                 maxLength: 512
                 type: string
-              shard:
-                description: The operator shard that manages this object. Omitted for the default shard.
-                properties:
-                  name:
-                    description: Name of the shard.
-                    maxLength: 20
-                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    type: string
-                  state:
-                    description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                      the object, and the next shard has not taken over yet. Revoked: the shard has no leader, and
-                      another shard is about to take over.'
-                    enum:
-                    - Active
-                    - Released
-                    - Revoked
-                    type: string
-                required:
-                - name
-                - state
-                type: object
               size:
                 anyOf:
                 - type: integer
@@ -9727,14 +9580,9 @@ rules:
   resourceNames:
   - external-etcd-operator
   verbs:
+  - get
   - patch
   - update
-- apiGroups:
-  - coordination.k8s.io
-  resources:
-  - leases
-  verbs:
-  - get
 - apiGroups:
   - ''
   resources:

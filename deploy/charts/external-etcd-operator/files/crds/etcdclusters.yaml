@@ -2808,27 +2808,6 @@ spec:
                 observedGeneration:
                   description: The metadata.generation that this status is based on.
                   type: integer
-                shard:
-                  description: The operator shard that manages this object. Omitted for the default shard.
-                  type: object
-                  required:
-                    - name
-                    - state
-                  properties:
-                    name:
-                      description: Name of the shard.
-                      type: string
-                      maxLength: 20
-                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                    state:
-                      description: 'Active: the shard manages the object. Released: the shard has stopped managing
-                        the object, and the next shard has not taken over yet. Revoked: the shard has no leader,
-                        and another shard is about to take over.'
-                      type: string
-                      enum:
-                        - Active
-                        - Released
-                        - Revoked
                 readyMembers:
                   description: Number of members that respond and participate in the cluster.
                   type: integer
