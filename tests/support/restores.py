@@ -7,11 +7,15 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.base import MIGRATION_UID
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.restore.state import Observation
+from etcd_operator.core.backup.store_pod import StoreRun, StoreTask
 from etcd_operator.core.kube.names import CREATED_BY_RESTORE
+from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
+from support.helpers import status_with_sidecar
 
 NOW = datetime(2026, 11, 21, 9, tzinfo=UTC)
 LONG_AGO = "2026-11-20T00:00:00Z"
@@ -120,3 +124,11 @@ def safety_snapshot(*, name: str, phase: str, message: str) -> EtcdBackup:
     spec = {"clusterRef": {"name": "a"}, "store": {"s3": {"bucket": "etcd"}}}
     status = {"phase": phase, "message": message}
     return EtcdBackup.model_validate({"metadata": {"name": name}, "spec": spec, "status": status})
+
+
+def store_run(report: dict[str, Any] | None = None, **metadata: str) -> StoreRun:
+    """Build a task whose pod has ended with the report, or still runs if there is none."""
+    task = StoreTask(name="store", store=LOCATION.store, arguments=(), settings=HelperSpec(), access=None)
+    raw = task.build_pod("operator:1", {"uid": "u-pod", "creationTimestamp": LONG_AGO, **metadata})
+    pod = Pod({**raw, "status": status_with_sidecar(raw, report)})
+    return StoreRun(owner=EtcdRestore.model_validate(manifest()), task=task, image="operator:1", pod=pod)

@@ -1,5 +1,6 @@
 """The backups in a store are listed, and the latest one is selected, from the store alone."""
 
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,8 @@ import pytest
 from etcd_operator.agent.backup.catalog import find_latest, read_catalog, verify_backup
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.store.folder import Folder
-from etcd_operator.core.backup.catalog import StoredBackup
+from etcd_operator.core.backup.catalog import StoredBackup, select_latest
+from etcd_operator.core.backup.metadata import BackupManifest, UnreadableManifestError
 from etcd_operator.core.helper.protocol import ErrorCode
 from support.stored_backups import save_backup
 
@@ -94,3 +96,20 @@ async def test_verification_finds_damage(store: Folder, tmp_path: Path) -> None:
     (backup,) = await read_catalog(store)
     assert not backup.problem
     assert "truncated" in (await verify_backup(store, backup)).problem
+
+
+@pytest.mark.parametrize("changes", [{"replayed_from": "z-first"}, {"verification_error": "A key differs."}])
+async def test_replay_or_backup_that_failed_its_test_is_not_the_latest(store: Folder, changes: dict[str, Any]) -> None:
+    await save_backup(store, "a-second", revision=2000)
+    first, second = await read_catalog(store)
+    assert second.manifest
+    assert select_latest([first, second]) == second.manifest
+    assert select_latest([first, replace(second, manifest=replace(second.manifest, **changes))]) == first.manifest
+
+
+@pytest.mark.parametrize("changes", [{"keys": -1}, {"revision": 1.5}, {"cluster": "\x1b[2J"}, {"cluster": 1}])
+async def test_forged_manifest_with_a_valid_digest_is_unreadable(store: Folder, changes: dict[str, Any]) -> None:
+    (backup,) = await read_catalog(store)
+    assert backup.manifest
+    with pytest.raises(UnreadableManifestError, match="invalid"):
+        BackupManifest.parse(replace(backup.manifest, **changes).to_json())

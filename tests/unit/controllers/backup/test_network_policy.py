@@ -1,12 +1,14 @@
 """Tests for the NetworkPolicies of backup Jobs."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.controllers.backup.plan.network_policy import build_job_policy
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.helper.settings import inherited_settings_annotation
+from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
 from support.backups import SAVE_RESULT, backup_observation, raw_backup
 from support.builders import etcd_cluster
 from support.helpers import agent_result
@@ -85,3 +87,14 @@ def test_additional_container_gets_no_open_egress(field: str) -> None:
 
 def test_disabled_policy_is_not_built() -> None:
     assert policy_with({"networkPolicy": "Disabled"}) is None
+
+
+def test_sidecar_gets_egress_from_the_cluster_but_not_from_an_editable_annotation() -> None:
+    cluster = etcd_cluster(helpers={"podTemplate": {"spec": {"containers": [{"name": "extra", "image": "extra"}]}}})
+    raw = raw_backup()
+    raw["metadata"]["annotations"] = {INHERITED_SETTINGS: inherited_settings_annotation(cluster.spec)}
+    observed = backup_observation(cluster=cluster, backup=EtcdBackup.model_validate(raw))
+    for source, has_egress in ((observed, True), (replace(observed, cluster=None), False)):
+        policy = build_job_policy(source, {"metadata": {"name": "job"}}, "operators")
+        assert policy is not None
+        assert ("egress" in policy["spec"]) == has_egress

@@ -1,6 +1,7 @@
 """Tests for the planning, status, and Jobs of an EtcdBackup."""
 
 import json
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -8,11 +9,17 @@ import pytest
 
 from etcd_operator.agent.backup.save import Task
 from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.controllers.backup.plan.deletion import plan_deletion
+from etcd_operator.controllers.backup.plan.jobs import unblock_job
 from etcd_operator.controllers.backup.plan.preconditions import find_problem
+from etcd_operator.controllers.backup.plan.rules import plan_backup
 from etcd_operator.controllers.backup.resources import build_remove_job, build_save_job, job_name
+from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.controllers.backup.status import build_status, evaluate_backup, format_age
 from etcd_operator.core.helper.progress import ProgressReport
 from etcd_operator.core.helper.protocol import EXIT_PERMANENT, STORE_VARIABLE, TASK_VARIABLE
+from etcd_operator.core.kube.names import BACKUP_ID, RESTORE_HISTORY, STORED_BACKUP_FINALIZER
+from etcd_operator.core.steps import Create, MergePatch, Plan
 from support.backups import (
     MEMBERS,
     NOW,
@@ -25,6 +32,7 @@ from support.backups import (
     save_container_status,
 )
 from support.helpers import agent_error, agent_result
+from support.merge_patch import merged
 
 STARTING = "Waiting for the backup Job to report progress."
 SAVED = "Saved revision 118204 from member tenant-a-1. The checksum was verified."
@@ -366,3 +374,65 @@ def test_backup_without_quorum_is_flagged() -> None:
 @pytest.mark.parametrize(("seconds", "text"), [(0, "0s"), (59, "59s"), (60, "1m"), (200, "3m20s"), (7500, "2h5m")])
 def test_durations_use_kubectl_format(seconds: int, text: str) -> None:
     assert format_age(seconds) == text
+
+
+def patched_backup(**patch: Any) -> EtcdBackup:
+    return EtcdBackup.model_validate(merged(raw_backup(), patch))
+
+
+def starts_job(plan: Plan) -> bool:
+    return any(isinstance(step, Create) for step in plan.steps)
+
+
+def written_annotations(observed: Observation) -> set[str]:
+    patches = (step.body for step in plan_backup(observed).steps if isinstance(step, MergePatch))
+    return {key for patch in patches for key in patch["metadata"]["annotations"]}
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"backup": patched_backup(status={"phase": "Completed"})},
+        {"backup": patched_backup(status={"phase": "Failed"})},
+        {"cluster": cluster(clusterID=None)},
+        {"spec": {"encryption": {"recipients": ["age1" + "q" * 58]}}},
+    ],
+)
+def test_backup_is_not_saved_twice_or_with_unusable_inputs(given: dict[str, Any]) -> None:
+    assert starts_job(plan_backup(backup_observation()))
+    assert not plan_backup(backup_observation(**given)).steps
+
+
+@pytest.mark.parametrize(
+    ("finalizers", "is_deleted"), [([STORED_BACKUP_FINALIZER], True), (["example.com/other"], False)]
+)
+def test_stored_backup_is_kept_after_its_finalizer_was_removed(finalizers: list[str], is_deleted: bool) -> None:
+    backup = patched_backup(metadata={"finalizers": finalizers}, spec={"deletionPolicy": "Delete"})
+    assert starts_job(plan_deletion(backup_observation(backup=backup))) == is_deleted
+
+
+def test_recreated_backup_does_not_get_the_history_of_the_present_cluster() -> None:
+    observed = backup_observation(cluster=cluster(restoreHistory=["e1/replaced"]))
+    recreated = patched_backup(metadata={"annotations": {BACKUP_ID: "home/nightly/earlier"}})
+    assert RESTORE_HISTORY in written_annotations(observed)
+    assert RESTORE_HISTORY not in written_annotations(replace(observed, backup=recreated))
+
+
+def test_unreadable_backup_id_is_neither_used_nor_overwritten() -> None:
+    observed = backup_observation(job=job("Failed"))
+    unreadable = replace(observed, backup=patched_backup(metadata={"annotations": {BACKUP_ID: "home/nightly/.."}}))
+    assert BACKUP_ID in written_annotations(observed)
+    assert BACKUP_ID not in written_annotations(unreadable)
+    assert unreadable.backup_id == observed.backup_id
+
+
+def test_only_a_stalled_pod_is_stopped() -> None:
+    observed = backup_observation(job=job(), pods=[merged(pod("Running"), {"metadata": {"uid": "u"}})])
+    assert unblock_job(observed) == ()
+    assert [step.action() for step in unblock_job(replace(observed, new_stall="No progress."))] == ["patch Pod p"]
+
+
+@pytest.mark.parametrize(("status", "has_succeeded"), [("True", True), ("False", False)])
+def test_job_is_complete_only_if_its_condition_is_true(status: str, has_succeeded: bool) -> None:
+    raw = job() | {"status": {"conditions": [{"type": "Complete", "status": status}]}}
+    assert backup_observation(job=raw).has_succeeded == has_succeeded

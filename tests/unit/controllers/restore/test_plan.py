@@ -9,14 +9,25 @@ import pytest
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.limits import TOO_LARGE
+from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.controllers.restore.plan.consent import check_cluster_active, check_expiry, check_same_data
 from etcd_operator.controllers.restore.plan.rules import plan_restore
-from etcd_operator.controllers.restore.state import Observation, is_finished, other_restore_ids
+from etcd_operator.controllers.restore.state import (
+    Observation,
+    describe_blocking_restore,
+    is_finished,
+    other_restore_ids,
+)
 from etcd_operator.controllers.restore.status import build_status
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.backup.encryption import MAX_IDENTITIES, IdentitySecret
+from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_SOURCE, Manifest
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Create, MergePatch, Plan
 from support.merge_patch import merged
 from support.restores import (
+    LONG_AGO,
     NEW_CLUSTER,
     NEW_CLUSTER_REQUEST_ID,
     NOW,
@@ -425,3 +436,201 @@ def test_unprocessed_request_names_the_problem_of_the_cluster() -> None:
     blocked = blocked.model_copy(update={"status": blocked.status.model_copy(update={"message": "The cause."})})
     result = build_status(restore_observation(blocked), None)
     assert result.message == "Waiting for EtcdCluster a to process the request. The cause."
+
+
+def patched(target: EtcdCluster | None, **patch: Any) -> Observation:
+    """Build a restore that is ready to be submitted, and patch its EtcdRestore."""
+    observed = restore_observation(cluster(), snapshot=GOOD_SNAPSHOT)
+    raw = merged(merged(observed.raw, {"metadata": {"creationTimestamp": NOW}}), patch)
+    return replace(observed, cluster=target, restore=EtcdRestore.model_validate(raw))
+
+
+def with_history(*entries: str) -> EtcdCluster:
+    return changed(cluster(), status={"restoreHistory": entries})
+
+
+OLD = {"creationTimestamp": LONG_AGO}
+MARKED_FINISHED = {"annotations": {FINISHED_REQUEST: REQUEST_ID}}
+
+
+@pytest.mark.parametrize(
+    ("observed", "expected"),
+    [
+        (patched(cluster(), metadata=OLD), "Expired"),
+        (patched(cluster(state="Failed", failure="Expired")), "Expired"),
+        (patched(None), "ClusterDeleted"),
+        (patched(cluster(), status={"clusterID": "c0"}), "Superseded"),
+        (patched(changed(cluster(), metadata={"creationTimestamp": NOW + timedelta(seconds=1)})), "Superseded"),
+        (patched(cluster(state="Failed", failure="Superseded")), "Superseded"),
+        (patched(changed(cluster(), spec={"paused": True})), "ClusterInactive"),
+        (
+            patched(changed(cluster(phase="Hibernated", available="False"), spec={"hibernation": "Enabled"})),
+            "ClusterInactive",
+        ),
+        (patched(cluster(), metadata=MARKED_FINISHED), "AlreadyFinished"),
+        (patched(with_history(f"{REQUEST_ID}/rollback")), "AlreadyFinished"),
+    ],
+)
+def test_restore_is_not_submitted_after_its_consent_has_lapsed(observed: Observation, expected: str) -> None:
+    assert requested(patched(cluster())).id == REQUEST_ID
+    assert (reason(observed), plan_restore(observed).steps) == (expected, ())
+
+
+@pytest.mark.parametrize(
+    ("target", "patch"),
+    [
+        (cluster(request=RESTORE_REQUEST), {}),
+        (cluster(state="Starting"), {}),
+        (with_history(REQUEST_ID), {}),
+        (cluster(), {"spec": {"rollback": True}}),
+        (cluster(), {"status": {"forMigration": True}}),
+        (cluster(), {"status": {"completedAt": LONG_AGO}}),
+    ],
+)
+def test_restore_that_may_have_changed_data_is_not_refused(target: EtcdCluster, patch: Manifest) -> None:
+    lapsed = {"spec": {"paused": True}, "status": {"clusterID": "c2"}}
+    for check in (check_expiry, check_same_data, check_cluster_active):
+        assert check(patched(changed(cluster(), **lapsed), metadata=OLD))
+        assert check(patched(changed(target, **lapsed), metadata=OLD, **patch)) is None
+
+
+def test_rollback_has_its_own_deadline_that_is_not_extended() -> None:
+    rollback = {"metadata": OLD, "spec": {"rollback": True}}
+    target = cluster(state="Completed")
+    assert requested(patched(target, **rollback)).expires_at == NOW + timedelta(minutes=30)
+    assert requested(patched(target, **rollback, status={"expiresAt": NOW})).expires_at == NOW
+
+
+def test_rollback_of_a_submitted_restore_waits_for_another_one() -> None:
+    observed = patched(cluster(request=RESTORE_REQUEST), spec={"rollback": True})
+    assert requested(observed).rollback
+    assert reason(replace(observed, blocking_restore="EtcdRestore other")) == "WaitingForOtherRestore"
+
+
+def test_restore_can_be_canceled_while_the_cluster_is_blocked() -> None:
+    target = cluster(request=RESTORE_REQUEST, reason="RecordUnreadable")
+    assert reason(patched(target)) == "ClusterBlocked"
+    assert requested(patched(target, spec={"rollback": True})).rollback
+
+
+def test_rollback_fails_in_a_cluster_that_was_created_again() -> None:
+    target = cluster(request={"rollback": True})
+    patch = {"spec": {"rollback": True}, "status": {"completedAt": LONG_AGO}}
+    assert plan_restore(patched(target, **patch)) == Plan()
+    recreated = changed(target, status={"restoreHistory": [f"{REQUEST_ID}/abandoned"]})
+    assert reason(patched(recreated, **patch)) == "CannotRollBack"
+
+
+def test_recording_a_failure_does_not_replace_the_request_of_another_restore() -> None:
+    failed = patched(cluster(), status={"phase": "Failed"})
+    assert requested(failed).location is None
+    assert plan_restore(replace(failed, blocking_restore="EtcdRestore other")) == Plan()
+
+
+@pytest.mark.parametrize(
+    ("target", "is_blocking"),
+    [
+        (cluster(state="Completed", request={}), False),
+        (cluster(request={}), True),
+        (cluster(state="Stopping"), True),
+        (cluster(state="Completed", of="earlier"), True),
+        (cluster(state="Completed", request={"rollback": True}), True),
+    ],
+)
+def test_request_without_an_object_blocks_others_until_it_ends(target: EtcdCluster, is_blocking: bool) -> None:
+    assert bool(describe_blocking_restore(target, (REQUEST_ID,), {})) == is_blocking
+
+
+def test_safety_snapshot_is_skipped_only_if_every_member_lost_its_data() -> None:
+    silent = {"name": "a-0", "role": "Voter", "healthy": False}
+    empty = silent | {"name": "a-1", "reason": "DataMissing"}
+    assert requested(restore_observation(cluster(available="False", members=[empty]))).id == REQUEST_ID
+    assert reason(restore_observation(cluster(available="False", members=[silent, empty]))) == "AvailabilityUnknown"
+
+
+@pytest.mark.parametrize("changes", [{"since": NOW.isoformat()}, {"available": "Unknown"}])
+def test_safety_snapshot_waits_for_a_quorum_that_may_return(changes: dict[str, Any]) -> None:
+    member = {"name": "a-0", "role": "Voter", "healthy": False, "version": "3.7.3"}
+    down: dict[str, Any] = {"available": "False", "members": [member]}
+    assert created(restore_observation(cluster(**down)))["kind"] == "EtcdBackup"
+    assert reason(restore_observation(cluster(**down | changes))) == "AvailabilityUnknown"
+
+
+@pytest.mark.parametrize(
+    ("keys", "cause"),
+    [
+        (None, "no private key"),
+        ((), "does not exist"),
+        (("other",), "can decrypt"),
+        (("key",) * (MAX_IDENTITIES + 1), "more than"),
+    ],
+)
+def test_encrypted_backup_is_not_submitted_without_its_key(keys: tuple[str, ...] | None, cause: str) -> None:
+    observed = replace(patched(cluster()), source=SOURCE.model_copy(update={"recipients": ("key",)}))
+    assert requested(replace(observed, identity=IdentitySecret("age", ("key",)))).id == REQUEST_ID
+    plan = plan_restore(replace(observed, identity=None if keys is None else IdentitySecret("age", keys)))
+    assert not plan.steps
+    assert cause in str(plan.problem)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"schedule_recipients": ("key",)},
+        {"identity": IdentitySecret("age", ("key",))},
+        {
+            "identity": IdentitySecret("age", ("old", "key")),
+            "source": SOURCE.model_copy(update={"recipients": ("key",)}),
+        },
+    ],
+)
+def test_safety_snapshot_is_encrypted_like_the_other_backups(changes: dict[str, Any]) -> None:
+    observed = restore_observation(cluster())
+    assert "encryption" not in created(observed)["spec"]
+    assert created(replace(observed, **changes))["spec"]["encryption"] == {"recipients": ["key"]}
+
+
+def test_safety_snapshot_names_a_source_whose_encryption_is_unknown() -> None:
+    spec: dict[str, Any] = {"from": {"location": as_json(SOURCE.location)}}
+    assert RESTORE_SOURCE not in created(restore_observation(cluster()))["metadata"]["annotations"]
+    assert RESTORE_SOURCE in created(restore_observation(cluster(), **spec))["metadata"]["annotations"]
+
+
+def test_new_cluster_is_not_created_late_or_from_a_truncated_spec() -> None:
+    spec = {"clusterRef": None, "newCluster": NEW_CLUSTER}
+    assert created(patched(None, spec=spec))["kind"] == "EtcdCluster"
+    assert reason(patched(None, spec=spec, metadata=OLD)) == "Expired"
+    assert check_expiry(patched(cluster(created_by=NEW_CLUSTER_REQUEST_ID), spec=spec, metadata=OLD)) is None
+    assert reason(patched(None, spec=merged(spec, {"newCluster": {"spec": {TOO_LARGE: True}}}))) == "RequestRejected"
+
+
+def test_consent_is_not_judged_before_the_history_is_known() -> None:
+    lapsed = changed(cluster(), spec={"paused": True}, status={"clusterID": "c2"})
+    for check in (check_same_data, check_cluster_active):
+        assert check(patched(lapsed))
+        assert check(patched(changed(lapsed, status={"bootstrap": None}))) is None
+
+
+@pytest.mark.parametrize(
+    ("target", "patch"),
+    [
+        (None, {}),
+        (cluster(bootstrapped=False), {}),
+        (with_history(REQUEST_ID), {}),
+        (cluster(), {"status": {"phase": "Skipped"}}),
+        (cluster(), {"status": {"forMigration": True}}),
+        (cluster(), {"spec": {"rollback": True}}),
+        (cluster(), {"spec": {"clusterRef": None, "newCluster": NEW_CLUSTER}}),
+        (cluster(), {"metadata": MARKED_FINISHED}),
+        (cluster(), {"metadata": {"deletionTimestamp": LONG_AGO}}),
+    ],
+)
+def test_only_a_new_failure_in_place_is_written_to_the_cluster(target: EtcdCluster | None, patch: Manifest) -> None:
+    failed = {"status": {"phase": "Failed"}}
+    assert patched(cluster(), **failed).is_failure_unrecorded
+    assert not patched(target, **merged(failed, patch)).is_failure_unrecorded
+
+
+def test_backup_must_fit_the_running_version_during_an_upgrade() -> None:
+    assert requested(patched(cluster())).id == REQUEST_ID
+    assert reason(patched(changed(cluster(), status={"version": "3.6.0"}))) == "IncompatibleVersion"

@@ -6,17 +6,31 @@ import subprocess
 import sys
 from dataclasses import replace
 from datetime import timedelta
+from typing import Any
 
 import pytest
 
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
+from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem, plan_recorder
+from etcd_operator.controllers.schedule.plan.replay_test import find_due_test, last_test_result, plan_replay_test
+from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, validated_timetable
+from etcd_operator.controllers.schedule.plan.store_check import checked_store
 from etcd_operator.controllers.schedule.resources import liveness_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
+from etcd_operator.controllers.schedule.state.recording import current_span, recovery_windows
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
+from etcd_operator.core.kube.names import PRUNE_SEGMENTS
+from etcd_operator.core.kube.views import KubeObject, Pod, Workload
+from etcd_operator.core.steps import Apply, MergePatch
+from etcd_operator.core.timetable import InvalidScheduleError
+from support.helpers import agent_error, agent_result
+from support.merge_patch import merged
+from support.restores import store_run
 from support.schedules import NOW, backup_series, make_backup, schedule_observation
 
 
@@ -70,3 +84,196 @@ async def test_liveness_probe_fails_if_only_the_kernel_accepts_the_connection() 
         assert await passes_liveness_probe(port)
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         assert not await passes_liveness_probe(frozen.getsockname()[1])
+
+
+def patched(observed: Observation, **patch: Any) -> Observation:
+    raw = merged(observed.raw, patch)
+    return replace(observed, raw=raw, schedule=EtcdBackupSchedule.model_validate(raw))
+
+
+def with_backup(observed: Observation, index: int, **changes: Any) -> Observation:
+    backups = list(observed.backups)
+    backups[index] = replace(backups[index], **changes)
+    return replace(observed, backups=tuple(backups))
+
+
+def with_recorder(observed: Observation, **changes: Any) -> Observation:
+    return replace(observed, recorder=replace(observed.recorder, **changes))
+
+
+def recorded(count: int, **spec: Any) -> Observation:
+    """Build a schedule that is recording, with bases at the revisions 100, 110 and so on."""
+    ages = KeyAges.of([1], sampled=False)
+    backups = [
+        replace(backup, revision=100 + 10 * index, contents=replace(backup.contents, key_ages=ages))
+        for index, backup in enumerate(backup_series(count, last=NOW - timedelta(minutes=10), etcd_version="3.6.0"))
+    ]
+    observed = patched(recording_until(150, *backups), spec=spec)
+    observed = with_recorder(
+        observed, image="operator:1", claim=KubeObject({"spec": {"accessModes": ["ReadWriteMany"]}})
+    )
+    return replace(observed, cluster=observed.cluster.model_copy(update={"version": "3.6.0"}))
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"store": "another"},
+        {"has_released_segments": True},
+        {"etcd_version": "3.7.0"},
+        {"terminating": True},
+        {"cluster_id": "e0", "revision": 150},
+    ],
+)
+def test_unusable_base_gives_no_recovery_window(changes: dict[str, Any]) -> None:
+    assert (find_recording_problem(recorded(1)), find_extra_base(recorded(1))) == (None, None)
+    observed = with_backup(recorded(1), 0, **changes)
+    assert recovery_windows(observed) == ()
+    assert find_recording_problem(observed)
+    assert find_extra_base(observed)
+
+
+def test_extra_bases_follow_a_change_of_keys_one_at_a_time() -> None:
+    observed = with_backup(recorded(2), 0, good=False)
+    assert not find_extra_base(observed)
+    observed = with_backup(observed, 1, recipients=("previous",), created_at=NOW)
+    assert find_extra_base(observed)
+    assert not find_extra_base(with_backup(observed, 0, running=True))
+    assert not find_extra_base(with_backup(observed, 1, is_extra=True))
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"lag_seconds": 3600}, {"idle": None}, {"idle": Span(timeline="ns.e0", first_revision=1, last_revision=0)}],
+)
+def test_window_is_open_only_while_the_recorder_is_current(changes: dict[str, Any]) -> None:
+    observed = recorded(1)
+    assert observed.recorder.report
+    assert [window.end for window in recovery_windows(observed)] == [None]
+    observed = with_recorder(observed, report=replace(observed.recorder.report, **changes))
+    assert current_span(observed) is None
+    assert [window.end for window in recovery_windows(observed)] == [NOW]
+
+
+def test_window_before_a_gap_is_closed() -> None:
+    end = NOW - timedelta(minutes=5)
+    span = Span(timeline="ns.e1", first_revision=101, last_revision=120, since_ms=1, until_ms=to_milliseconds(end))
+    observed = with_recorder(recorded(1), recording=Recording(spans=(span,)))
+    assert [window.end for window in recovery_windows(observed)] == [end]
+
+
+@pytest.mark.parametrize("changes", [{"cluster_id": "e0"}, {"completed_at": NOW}])
+def test_window_of_a_stopped_recorder_ends_with_its_base(changes: dict[str, Any]) -> None:
+    window = {"clusterID": "e1", "start": NOW - timedelta(hours=1), "end": NOW}
+    observed = replace(patched(recorded(1), status={"recoveryWindows": [window]}), recorder=RecorderState())
+    assert recovery_windows(observed)
+    assert not recovery_windows(with_backup(observed, 0, **changes))
+
+
+@pytest.mark.parametrize(
+    ("report", "first_base"),
+    [(agent_result({}), 0), (agent_error("Differs.", code="SegmentDamaged"), 1), (agent_error("Timeout."), 0)],
+)
+def test_revisions_that_failed_their_test_leave_the_window(report: dict[str, Any], first_base: int) -> None:
+    observed = replace(recorded(2, verify="Restore"), replay_test=store_run(report))
+    (window,) = recovery_windows(patched(observed, status={"lastReplayTest": last_test_result(observed)}))
+    assert window.start == observed.backups[first_base].created_at + timedelta(seconds=1)
+
+
+@pytest.mark.parametrize("changes", [{"cluster_id": "e2"}, {"revision": 100}, {"revision": 151}])
+def test_replay_is_tested_only_between_connected_bases(changes: dict[str, Any]) -> None:
+    assert find_due_test(recorded(2, verify="Restore"))
+    assert not find_due_test(with_backup(recorded(2, verify="Restore"), 1, **changes))
+
+
+@pytest.mark.parametrize(("report", "is_checked"), [(agent_result({}), True), (agent_error(""), False), (None, False)])
+def test_store_counts_as_checked_only_after_a_success(report: dict[str, Any] | None, is_checked: bool) -> None:
+    assert bool(checked_store(replace(recorded(1), store_check=store_run(report)))) == is_checked
+
+
+def test_nothing_is_recorded_for_a_mistyped_public_key() -> None:
+    assert validated_timetable(recorded(1).schedule)
+    with pytest.raises(InvalidScheduleError, match="not a valid age public key"):
+        validated_timetable(recorded(1, encryption={"recipients": ["age1" + "q" * 58]}).schedule)
+
+
+def obsolete_revisions(observed: Observation) -> list[int]:
+    return [backup.revision for backup in obsolete_backups(observed, validated_timetable(observed.schedule))]
+
+
+def test_base_does_not_expire_while_it_is_needed_or_locked() -> None:
+    observed = recorded(3, retention={"keepLast": 1})
+    assert obsolete_revisions(observed) == [100, 110]
+    assert obsolete_revisions(patched(observed, spec={"verify": "Restore"})) == [100]
+    assert obsolete_revisions(with_backup(observed, 1, locked_until=NOW)) == [100]
+    by_age = patched(observed, spec={"retention": {"maxAge": "1m"}})
+    assert obsolete_revisions(by_age) == [100]
+    assert obsolete_revisions(with_backup(by_age, 1, good=False)) == [110]
+    assert obsolete_revisions(with_backup(by_age, 1, terminating=True)) == []
+
+
+def pruned_before(observed: Observation, index: int) -> list[str | None]:
+    """Expire one backup. Return the revision up to which each patched backup gives up the segments."""
+    steps = expire_backup(observed, observed.backups[index], [observed.backups[index]])
+    patches = (step.body["metadata"] for step in steps if isinstance(step, MergePatch))
+    return [patch.get("annotations", {}).get(PRUNE_SEGMENTS) for patch in patches]
+
+
+def test_segments_are_pruned_only_up_to_the_oldest_remaining_base() -> None:
+    observed = recorded(3)
+    assert pruned_before(observed, 0) == ["110"]
+    assert pruned_before(observed, 1) == ["100"]
+    assert pruned_before(with_backup(observed, 0, cluster_id="e0"), 0) == [None]
+    accepted = with_backup(observed, 1, contents=replace(observed.backups[1].contents, is_accepted=True))
+    assert pruned_before(accepted, 0) == ["110"]
+    assert pruned_before(with_backup(accepted, 0, has_released_segments=True), 2) == [None]
+
+
+@pytest.mark.parametrize(
+    "spec", [{"suspend": True}, {"continuous": {"enabled": False}}, {"store": {"volume": {"claimName": "other"}}}]
+)
+def test_outdated_recorder_is_stopped_unless_it_belongs_to_something_else(spec: dict[str, Any]) -> None:
+    step = plan_recorder(recorded(1))[-1]
+    assert isinstance(step, Apply)
+    own = Workload(merged(step.manifest, {"metadata": {"uid": "u"}}))
+    foreign = Workload(merged(own.raw, {"metadata": {"ownerReferences": [{"uid": "another"}]}}))
+    assert plan_recorder(with_recorder(recorded(1), deployment=own)) == ()
+    observed = recorded(1, **spec)
+    assert plan_recorder(with_recorder(observed, deployment=own))[-1].action() == f"delete Deployment {own.name}"
+    assert plan_recorder(with_recorder(observed, deployment=foreign)) == ()
+
+
+def test_recorder_does_not_take_a_volume_from_the_backups() -> None:
+    assert plan_recorder(recorded(1))
+    assert not plan_recorder(with_recorder(recorded(1), claim=KubeObject({"spec": {"accessModes": ["ReadWriteOnce"]}})))
+
+
+def test_failed_replay_is_reported_and_recorded_before_its_pod_is_replaced() -> None:
+    run = store_run(agent_error("Differs.", code="SegmentDamaged"))
+    assert run.pod
+    observed = replace(
+        recorded(2, verify="Restore"),
+        replay_test=replace(run, pod=Pod(merged(run.pod.raw, {"status": {"phase": "Failed"}}))),
+    )
+    assert plan_replay_test(patched(observed, status={"lastReplayTest": last_test_result(observed)})).steps
+    plan = plan_replay_test(observed)
+    assert plan.problem
+    assert (plan.problem.reason, plan.steps) == ("ReplayTestFailed", ())
+
+
+@pytest.mark.parametrize(("containers", "has_egress"), [([], True), ([{"name": "extra", "image": "extra"}], False)])
+def test_replay_test_grants_no_egress_to_a_sidecar(containers: list[dict[str, str]], has_egress: bool) -> None:
+    store = {"volume": None, "s3": {"bucket": "etcd"}}
+    observed = recorded(2, verify="Restore", store=store, podTemplate={"spec": {"containers": containers}})
+    for index in range(2):
+        observed = with_backup(observed, index, store=store_identity(observed.schedule.spec.store))
+    run = find_due_test(observed)
+    assert run
+    assert (run.task.access is not None) == has_egress
+
+
+def test_recorder_follows_new_settings_unless_the_schedule_is_suspended() -> None:
+    step = plan_recorder(recorded(1))[-1]
+    assert isinstance(step, Apply)
+    assert plan_recorder(with_recorder(recorded(1), deployment=Workload(step.manifest), image="operator:2"))
+    assert not plan_recorder(recorded(1, suspend=True))

@@ -1,18 +1,21 @@
 """Tests for backup retention."""
 
+from dataclasses import replace
 from datetime import timedelta
+from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from etcd_operator.api.schedule import Retention
-from etcd_operator.controllers.schedule.plan.backups import sort_backups
+from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
 from etcd_operator.controllers.schedule.plan.retention import expired_backups as expired_by
 from etcd_operator.controllers.schedule.state.observation import BackupRecord
 from etcd_operator.core.backup.succession import Succession
 from etcd_operator.core.timetable import Timetable
-from support.schedules import NOW, backup_series, make_backup
+from support.backups import raw_backup
+from support.schedules import NOW, backup_series, make_backup, schedule_observation
 
 LAST_3 = Retention(keep_last=3)
 AN_HOUR = Retention.model_validate({"maxAge": "1h"})
@@ -139,3 +142,34 @@ def test_highest_revision_is_retained_despite_clock_skew(clocks: list[tuple[int,
         existing = [item for item in existing if item not in gone]
     assert newest in existing
     assert len(existing) >= most
+
+
+@pytest.mark.parametrize("changes", [{"confirmed": False}, {"terminating": True}, {"good": False}, {"is_extra": True}])
+def test_doubtful_or_extra_backup_does_not_count_toward_keep_last(changes: dict[str, Any]) -> None:
+    oldest, second, *others = backup_series(4)
+    assert expired((oldest, second, *others), LAST_3) == (oldest,)
+    assert expired((oldest, replace(second, **changes), *others), LAST_3) == ()
+
+
+@pytest.mark.parametrize("changes", [{"confirmed": False}, {"terminating": True}, {"good": False}])
+def test_doubtful_backup_does_not_replace_the_last_one_of_an_earlier_cluster(changes: dict[str, Any]) -> None:
+    first, second = backup_series(2, last=NOW - timedelta(days=1), cluster_id="e0")
+    assert first in expired((first, second, *backup_series(3)), LAST_3)
+    assert first not in expired((first, replace(second, **changes), *backup_series(3)), LAST_3)
+
+
+def test_backup_does_not_age_out_without_a_newer_scheduled_one() -> None:
+    assert expired(backup_series(6), AN_HOUR)
+    assert not expired(backup_series(6, is_extra=True), AN_HOUR)
+
+
+@pytest.mark.parametrize(("verified", "is_good"), [("Checksum", True), ("None", False), (None, False)])
+def test_backup_is_good_only_if_it_was_verified(verified: str | None, is_good: bool) -> None:
+    assert parse_backup_record(raw_backup() | {"status": {"phase": "Completed", "verified": verified}}).good == is_good
+
+
+@pytest.mark.parametrize(("revision", "is_replaced"), [(0, True), (7, False)])
+def test_running_backup_that_has_stored_data_is_not_replaced(revision: int, is_replaced: bool) -> None:
+    running = make_backup(state="running", revision=revision)
+    successor = make_backup(NOW, state="running", replaces=frozenset({running.name}))
+    assert bool(schedule_observation(running, successor).replaced_backups) == is_replaced

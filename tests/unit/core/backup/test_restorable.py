@@ -7,10 +7,19 @@ import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
-from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of, version_problem
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.backup.restorable import (
+    choose_scheduled_backup,
+    contents_of,
+    not_found_problem,
+    request_for,
+    restore_source_of,
+    version_problem,
+)
+from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
 from etcd_operator.core.problem import Problem
+from support import schedules
 from support.builders import etcd_cluster
 from support.fakes.api import Api
 from support.fakes.context import make_context
@@ -92,3 +101,14 @@ def test_wait_names_what_blocks_the_backup(phase: str, is_named: bool) -> None:
     result = restore_source_of(EtcdBackup.model_validate(manifest(phase=phase, message="The cause.")))
     assert isinstance(result, Problem)
     assert ("The cause." in result.message) == is_named
+
+
+@pytest.mark.parametrize(("cluster_id", "is_accepted"), [("e1", True), ("", False)])
+def test_data_cannot_be_accepted_before_it_is_known(cluster_id: str, is_accepted: bool) -> None:
+    raw = manifest(clusterID=cluster_id)
+    raw["metadata"]["annotations"] = {ACCEPT_DATA: cluster_id}
+    assert contents_of(EtcdBackup.model_validate(raw)).is_accepted == is_accepted
+
+
+def test_schedule_without_a_good_backup_has_nothing_to_restore() -> None:
+    assert isinstance(choose_scheduled_backup(EtcdBackupSchedule.model_validate(schedules.manifest())), Problem)

@@ -10,6 +10,7 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
+from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun
 from etcd_operator.core.continuous.source_search import search_task
 from etcd_operator.core.helper.protocol import ErrorCode
@@ -64,3 +65,14 @@ def test_interrupted_replay_gets_a_new_pod_after_some_restarts(code: str, restar
     status = {"phase": "Running", "containerStatuses": [container]}
     pod = Pod({**create.manifest, "metadata": {**create.manifest["metadata"], "uid": "u"}, "status": status})
     assert bool(check({}, pod).steps()) == is_replaced
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields"), [("s3", {"bucket": "etcd"}), ("azure", {"account": "acct", "container": "etcd"})]
+)
+def test_same_bucket_name_at_another_endpoint_is_another_store(kind: str, fields: dict[str, str]) -> None:
+    def identity(**changes: str) -> str:
+        return store_identity(Store.model_validate({kind: fields | changes}))
+
+    assert identity() == identity(serviceAccountName="other")
+    assert identity() != identity(endpoint="https://other.example.com")

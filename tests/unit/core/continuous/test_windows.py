@@ -97,3 +97,37 @@ def test_target_in_two_timelines_is_ambiguous() -> None:
 def test_latest_point_is_refused_while_a_newer_timeline_has_no_base() -> None:
     stored = recording(span(1, 30, 0, 50), span(99, 100, 60, 70, timeline="ns.b"))
     assert "no backup has completed since" in choice(Target(), [base(5, 2)], stored)
+
+
+@pytest.mark.parametrize(
+    "later",
+    [span(12, 20, 20, 30), span(11, 20, 21, 30), span(11, 20, 0, 5), span(11, 20, 20, 30, timeline="ns.b")],
+    ids=["gap", "pause", "clock went back", "other cluster"],
+)
+def test_segments_that_do_not_continue_each_other_stay_apart(later: Span) -> None:
+    earlier = span(1, 10, 10, 20)
+    assert recording(earlier, span(11, 20, 20, 30)).spans == (span(1, 20, 10, 30),)
+    assert recording(earlier, later).spans == (earlier, later)
+
+
+def test_segment_that_ends_before_it_starts_is_ignored() -> None:
+    assert recording(span(1, 10, 10, 20)).spans
+    assert not recording(span(1, 10, 20, 10)).spans
+
+
+def test_windows_of_different_clusters_are_not_joined() -> None:
+    stored = recording(span(1, 10, 0, 20), span(1, 10, 0, 30, timeline="ns.b"))
+    assert periods([base(1, 5), base(2, 10)], stored) == [(5, 20)]
+    assert periods([base(1, 5), base(2, 10, timeline="ns.b")], stored) == [(5, 20), (10, 30)]
+
+
+def test_base_that_may_be_ahead_of_the_recording_gives_no_window() -> None:
+    stored = recording(span(1, 10, 0, 20))
+    assert periods([base(5, 5, latest=10)], stored) == [(5, 20)]
+    assert periods([base(5, 5, latest=11)], stored) == []
+
+
+def test_latest_revision_needs_a_base() -> None:
+    stored = recording(span(1, 10, 0, 20), span(1, 10, 0, 2, timeline="ns.b"))
+    assert choice(Target(), [base(5, 5)], stored) == "b5"
+    assert "no usable backup" in choice(Target(), [], stored)

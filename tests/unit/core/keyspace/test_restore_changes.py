@@ -8,7 +8,15 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.etcd.model import KeyValue
-from etcd_operator.core.keyspace.changes import Changes, Comparison, KeyFacts, plan_missing, plan_replace
+from etcd_operator.core.keyspace.changes import (
+    Changes,
+    Comparison,
+    KeyFacts,
+    check_no_other_writer,
+    check_one_tenant,
+    plan_missing,
+    plan_replace,
+)
 from etcd_operator.core.keyspace.selection import RefusedError, Selection, select_keys
 from etcd_operator.core.keyspace.transactions import TransactionLimits, build_transactions
 
@@ -155,3 +163,110 @@ def test_owner_shares_a_transaction_with_its_dependents() -> None:
 
 def test_owners_precede_dependents_and_encrypted_objects_that_do_not_fit() -> None:
     assert transactions(3) == [["namespaces", "services"], ["deployments", "replicasets"], ["pods", "secrets"]]
+
+
+TENANT = Selection(prefix="/registry")
+POD = b"/registry/pods/shop/web"
+
+
+def with_live(key: bytes, **changes: Any) -> Comparison:
+    """Compare the backup with an etcd that equals it, except for one key."""
+    comparison = compare(TENANT, BACKUP)
+    return replace(comparison, live={**comparison.live, key: replace(comparison.live[POD], **changes)})
+
+
+def test_missing_key_that_had_a_lease_is_not_made_permanent() -> None:
+    comparison = compare(SHOP, {})
+    selected = {**comparison.selected, POD: replace(comparison.selected[POD], has_lease=True)}
+    assert "pods/shop/web" in created(plan_missing(comparison))
+    assert "pods/shop/web" not in created(plan_missing(replace(comparison, selected=selected)))
+
+
+def test_service_whose_address_cannot_be_checked_is_reported() -> None:
+    assert not plan_missing(compare(SHOP, {CRD: BACKUP[CRD]})).conflicts
+    backup = BACKUP | {"services/specs/shop/web": BACKUP["secrets/shop/token"]}
+    (conflict,) = plan_missing(compare(SHOP, {CRD: BACKUP[CRD]}, backup)).conflicts
+    assert "is encrypted" in conflict
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_restored"),
+    [({"clusterIP": "None"}, True), ({"clusterIPs": ["fd00::5"]}, False), ({"ports": [{"nodePort": 30000}]}, False)],
+)
+def test_service_does_not_take_a_second_address_or_a_node_port(spec: dict[str, Any], is_restored: bool) -> None:
+    service = json.dumps({"metadata": {"uid": "service"}, "spec": spec}).encode()
+    comparison = compare(SHOP, {"services/specs/other/web": service}, BACKUP | {"services/specs/shop/web": service})
+    assert ("services/specs/shop/web" in created(plan_missing(comparison))) == is_restored
+
+
+@pytest.mark.parametrize(
+    ("key", "changes", "actions"),
+    [
+        (POD, {}, []),
+        (POD, {"digest": b"other"}, ["overwrite"]),
+        (POD, {"has_lease": True}, ["overwrite"]),
+        (b"/registry/new", {}, ["delete"]),
+        (b"/registry-2/new", {}, []),
+    ],
+)
+def test_replace_changes_only_keys_of_the_tenant_that_differ(
+    key: bytes, changes: dict[str, Any], actions: list[str]
+) -> None:
+    assert [change.action for change in plan_replace(with_live(key, **changes), TENANT).writes] == actions
+
+
+@pytest.mark.parametrize(
+    ("key", "changes"), [(POD, {"digest": b"other"}), (POD, {"has_lease": True}), (b"/registry/new", {})]
+)
+def test_replace_is_refused_while_a_client_writes(key: bytes, changes: dict[str, Any]) -> None:
+    check_no_other_writer(with_live(key, **changes), TENANT)
+    check_no_other_writer(with_live(POD, mod_revision=2), TENANT)  # An earlier attempt restored this key.
+    check_no_other_writer(with_live(b"/registry-2/new", mod_revision=2), TENANT)
+    with pytest.raises(RefusedError, match="A client has written"):
+        check_no_other_writer(with_live(key, mod_revision=2, **changes), TENANT)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "comparison", "known"),
+    [
+        ("/registry/pods", replace(compare(TENANT, {}), live={}), []),
+        ("/registry", compare(TENANT, {}), [b"/registry/inner/"]),
+        ("/tenants", with_live(b"/tenants/new/namespaces/kube-system"), []),
+        ("/", replace(compare(TENANT, {}, {"key": b""}), live={}), []),
+    ],
+)
+def test_replace_is_refused_for_more_or_less_than_one_tenant(
+    prefix: str, comparison: Comparison, known: list[bytes]
+) -> None:
+    check_one_tenant(comparison, TENANT, [b"/registry-2/"])
+    with pytest.raises(RefusedError, match="is not the prefix of one"):
+        check_one_tenant(comparison, Selection(prefix=prefix), known)
+
+
+def test_oversized_key_is_refused_before_anything_is_written() -> None:
+    comparison, limits = compare(SHOP, {}), TransactionLimits()
+    *writes, last = plan_missing(comparison).writes
+    assert build_transactions([*writes, last], comparison.resource_of, limits)
+    with pytest.raises(RefusedError, match="max-request-bytes"):
+        build_transactions(
+            [*writes, replace(last, size_bytes=limits.max_request_bytes)], comparison.resource_of, limits
+        )
+
+
+def test_namespace_is_written_before_its_objects() -> None:
+    comparison = compare(SHOP, {}, BACKUP | {"configmaps/shop/settings": stored("settings")})
+    (transaction,) = build_transactions(plan_missing(comparison).writes, comparison.resource_of, TransactionLimits())
+    assert transaction[0].key == b"/registry/namespaces/shop"
+
+
+def test_object_named_like_the_system_namespace_is_not_another_tenant() -> None:
+    assert compare(SHOP, {}, BACKUP | {"configmaps/namespaces/kube-system": stored("fake")}).layout.prefixes == {
+        b"/registry/"
+    }
+
+
+def test_replace_warns_about_a_namespace_that_would_be_deleted_again() -> None:
+    assert not plan_replace(compare(TENANT, {}), TENANT).conflicts
+    backup = BACKUP | {"namespaces/shop": stored("shop", deletionTimestamp="2026-01-01T00:00:00Z")}
+    (conflict,) = plan_replace(compare(TENANT, {}, backup), TENANT).conflicts
+    assert "already being deleted" in conflict

@@ -1,0 +1,64 @@
+"""When a later backup may take the place of an earlier one."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.backup.succession import Contents, compare_backups, restorable_series
+
+
+def contents(revision: int, keys: int = 100, **changes: Any) -> Contents:
+    ages = KeyAges.of([1] * keys, sampled=False)
+    return replace(
+        Contents(name=f"b{revision}", cluster_id="e1", keys=keys, revision=revision, key_ages=ages), **changes
+    )
+
+
+@pytest.mark.parametrize(
+    ("last", "is_restorable"),
+    [
+        (contents(1), True),
+        (contents(2, is_confirmed=False), True),
+        (contents(1, is_confirmed=False), False),
+        (contents(3, is_corrupt=True), False),
+    ],
+)
+def test_outdated_or_corrupt_backup_is_not_the_latest(last: Contents, is_restorable: bool) -> None:
+    assert (last in restorable_series([contents(2), last])) == is_restorable
+
+
+def test_empty_base_is_held_if_only_its_segments_have_the_keys() -> None:
+    base = contents(1, keys=0, has_segments=True)
+    assert compare_backups([base, contents(9, keys=0)]).held == (base,)
+    assert not compare_backups([base, contents(1, keys=0)]).held
+    assert not compare_backups([base, contents(9, keys=1)]).held
+    assert not compare_backups([replace(base, has_segments=False), contents(9, keys=0)]).held
+
+
+def test_largest_backup_is_kept_during_a_gradual_decline() -> None:
+    assert not compare_backups([contents(1), contents(2, keys=95)]).references
+    assert compare_backups([contents(1), contents(2, keys=80)]).references == {"b1"}
+
+
+@pytest.mark.parametrize("changes", [{"cluster_id": "e2"}, {"keys": 10}])
+def test_unrelated_or_collapsed_backup_does_not_expire_others(changes: dict[str, Any]) -> None:
+    assert not compare_backups([contents(1), contents(2), contents(3)]).deficient
+    assert compare_backups([contents(1), replace(contents(2), **changes), contents(3)]).deficient == {"b2"}
+
+
+def test_collapse_is_remembered_after_the_key_count_has_recovered() -> None:
+    assert not compare_backups([contents(1), contents(2, keys=0, cluster_id="e2"), contents(3)]).held
+    assert compare_backups([contents(1), contents(2, keys=0), contents(3)]).held == (contents(1),)
+
+
+@pytest.mark.parametrize(("keys", "name"), [(95, "b2"), (80, "b1")])
+def test_held_backup_is_the_last_complete_one(keys: int, name: str) -> None:
+    (held,) = compare_backups([contents(1), contents(2, keys), contents(3, keys=0)]).held
+    assert held.name == name
+
+
+@pytest.mark.parametrize(("entry", "is_undone"), [("e1.1/source", True), ("e2.1/source", False)])
+def test_loss_is_undone_only_by_a_backup_of_the_same_cluster(entry: str, is_undone: bool) -> None:
+    assert contents(2).was_undone([entry]) == is_undone
