@@ -109,37 +109,15 @@ class BindingTarget(ApiModel):
     """An API server that you configure yourself, such as a systemd unit. Use the flags in status.arguments."""
 
 
-#: kube-apiserver ignores an override for a custom or misspelled resource without an error, so the names are listed.
-OverridableResource = Literal[
-    "events",
-    "leases.coordination.k8s.io",
-    "pods",
-    "nodes",
-    "configmaps",
-    "secrets",
-    "serviceaccounts",
-    "persistentvolumes",
-    "persistentvolumeclaims",
-    "endpoints",
-    "endpointslices.discovery.k8s.io",
-    "deployments.apps",
-    "replicasets.apps",
-    "statefulsets.apps",
-    "daemonsets.apps",
-    "controllerrevisions.apps",
-    "jobs.batch",
-    "cronjobs.batch",
-    "certificatesigningrequests.certificates.k8s.io",
-]
-MAX_OVERRIDES = 8
-_BY_RESOURCE: dict[str, Any] = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["resource"]}
+#: Limits the EtcdClusters for Events of one binding. It has several only until a rollout has finished.
+MAX_EVENTS_CLUSTERS = 32
 
 
 class Override(ApiModel):
     """A resource that the API server stores in another EtcdCluster."""
 
-    resource: OverridableResource
-    """A built-in resource. The value events also covers events.k8s.io."""
+    resource: Literal["events"]
+    """Only events is supported. It also covers events.k8s.io."""
     cluster_ref: LocalObjectReference
     """EtcdCluster for the resource, in the same namespace as the one in spec.clusterRef."""
 
@@ -219,7 +197,7 @@ class ApiServerBindingSpec(ApiModel):
         ),
         Rule(
             "!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)",
-            "must name other EtcdClusters than spec.clusterRef: remove the entry to store its resource there",
+            "must name another EtcdCluster than spec.clusterRef: remove the entry to store Events there",
             field_path=".overrides",
         ),
     )
@@ -240,11 +218,11 @@ class ApiServerBindingSpec(ApiModel):
 
     All of those bindings must set this field, and must have the same clusterRef and overrides.
     """
-    overrides: Annotated[tuple[Override, ...], Field(max_length=MAX_OVERRIDES, json_schema_extra=_BY_RESOURCE)] = ()
-    """Resources to store in other EtcdClusters (--etcd-servers-overrides), under the same prefix.
+    overrides: Annotated[tuple[Override, ...], Field(max_length=1, json_schema_extra=ATOMIC)] = ()
+    """A second EtcdCluster for Events (--etcd-servers-overrides), under the same prefix.
 
-    All EtcdClusters of a binding need the same provided client CA or issuer, and the same spec.accessControl.enabled.
-    Existing objects are not copied. Except for events, a change therefore waits for your consent; see status.moveID.
+    Both EtcdClusters need the same provided client CA or issuer, and the same spec.accessControl.enabled.
+    Existing Events are not copied.
     """
     accept_different_data: bool = False
     """Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
@@ -296,16 +274,14 @@ class InstanceStatus(ApiModel):
 
 
 class OverrideStatus(ApiModel):
-    """An EtcdCluster that the API server uses for some resources."""
+    """An EtcdCluster that the API server uses for Events."""
 
     name: ShortText
     """Name of the EtcdCluster."""
-    resources: Annotated[tuple[ShortText, ...], Truncated(MAX_OVERRIDES), Field(json_schema_extra=ATOMIC)] = ()
-    """The resources that are stored there. Empty while the last instances stop using the EtcdCluster."""
     servers: Annotated[tuple[ShortText, ...], Truncated(32), Field(json_schema_extra=ATOMIC)] = ()
     """The addresses of the EtcdCluster in --etcd-servers-overrides."""
     etcd_cluster_id: Annotated[ShortText | None, Field(alias="etcdClusterID")] = None
-    """ID of the etcd cluster that has these resources, like status.etcdClusterID."""
+    """ID of the etcd cluster that has the Events, like status.etcdClusterID."""
 
 
 class StrayWrites(ApiModel):
@@ -376,13 +352,9 @@ class ApiServerBindingStatus(ResourceStatus):
     arguments: Annotated[tuple[LongText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
     """Flags that configure kube-apiserver to use the EtcdCluster."""
     overrides: Annotated[
-        tuple[OverrideStatus, ...], Truncated(4 * MAX_OVERRIDES), Field(json_schema_extra=BY_NAME)
+        tuple[OverrideStatus, ...], Truncated(MAX_EVENTS_CLUSTERS), Field(json_schema_extra=BY_NAME)
     ] = ()
-    """The EtcdClusters that the API server uses in addition to the one in spec.clusterRef."""
-    move_id: Annotated[ShortText | None, Field(alias="moveID")] = None
-    """Present while a change of spec.overrides would hide existing objects. To accept that, set the annotation
-    externaletcd.io/accept-data on the binding to this value. It changes after an edit of the spec or another problem.
-    """
+    """The EtcdCluster for Events, and any previous one until all instances have left it."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
     current_etcd: Literal["Unknown"] | None = None

@@ -113,15 +113,6 @@ def test_events_land_in_the_second_etcd(hosted: HostedApiServer) -> None:
     assert not keys(events, "/registry/configmaps/")
 
 
-def test_resource_with_objects_does_not_move_without_consent(hosted: HostedApiServer) -> None:
-    before = hosted.arguments()
-    apply_binding(hosted, overrides=[*OVERRIDES, {"resource": "configmaps", "clusterRef": {"name": "events"}}])
-    binding_of(hosted).wait_reason("MoveNotAccepted", "configmaps from EtcdCluster a to EtcdCluster events")
-    assert hosted.arguments() == before
-    apply_binding(hosted)
-    binding_of(hosted).wait_reason("Bound")
-
-
 def lists_members(pod: Manifest, count: int) -> bool:
     flags = (flag for flag in pod["spec"]["containers"][0]["args"] if flag.startswith("--etcd-servers-overrides="))
     return is_ready_pod(pod) and next(flags, "").count("https://events-") == count

@@ -36,10 +36,10 @@ def override(resource: str, cluster: str) -> Manifest:
         ({"endpoints": "All"}, "spec.endpoints", "supported values"),
         ({"target": {"manual": {}}, "deletionPolicy": "Revert"}, "spec.deletionPolicy", "must be Retain for a manual"),
         ({"target": {"manual": {}}, "stackedEtcd": "Retire"}, "spec.stackedEtcd", "only with spec.target.kubeadm"),
-        ({"overrides": [override("events", "a")]}, "spec.overrides", "must name other EtcdClusters"),
+        ({"overrides": [override("events", "a")]}, "spec.overrides", "must name another EtcdCluster"),
         ({"overrides": [override("event", "e")]}, "spec.overrides[0].resource", "supported values"),
-        ({"overrides": [override("widgets.example.com", "e")]}, "spec.overrides[0].resource", "supported values"),
-        ({"overrides": [override("events", "e"), override("events", "f")]}, "spec.overrides[1]", "Duplicate value"),
+        ({"overrides": [override("pods", "e")]}, "spec.overrides[0].resource", "supported values"),
+        ({"overrides": [override("events", "e"), override("events", "f")]}, "spec.overrides", "at most 1 item"),
     ],
 )
 def test_invalid_spec_is_rejected(kubectl: Kubectl, spec: Manifest, field: str, message: str) -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, get_args
+from typing import Any
 from uuid import uuid4
 
 import pytest
@@ -12,7 +12,7 @@ import pytest
 from devtools.helm import Helm
 from devtools.project import OPERATOR
 from etcd_operator.api.base import API_VERSION, GROUP, MIGRATION_UID
-from etcd_operator.api.binding import MAX_OVERRIDES, MIGRATION_INSTRUCTIONS, OverridableResource
+from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
@@ -65,10 +65,7 @@ def resource(kind: str, annotations: Manifest | None = None, **spec: Any) -> Man
 
 
 def overrides_to(cluster: str) -> list[Manifest]:
-    """Build the longest list of overrides. It has more entries than the policy has checks for Secrets."""
-    return [
-        {"resource": name, "clusterRef": {"name": cluster}} for name in get_args(OverridableResource)[:MAX_OVERRIDES]
-    ]
+    return [{"resource": "events", "clusterRef": {"name": cluster}}]
 
 
 def with_cluster_spec(**spec: Any) -> Iterator[Manifest]:

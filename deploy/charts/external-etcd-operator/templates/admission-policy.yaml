@@ -178,14 +178,12 @@ spec:
     expression: >-
       variables.spec.?clusterRef[?'namespace'].orValue(request.namespace) == request.namespace
       ? variables.clusterName + '-client' : dyn(object).metadata.name + '-etcd-client'
-  # The client Secret of each EtcdCluster in the overrides of a binding, once. In another namespace, the cluster decides.
+  # The client Secret of a binding's EtcdCluster for Events. In another namespace, the cluster decides.
   - name: overrideSecrets
     expression: >-
       variables.usesCluster && has(variables.spec.overrides)
       && variables.spec.clusterRef[?'namespace'].orValue(request.namespace) == request.namespace
-      ? variables.spec.overrides
-      .filter(entry, variables.spec.overrides.filter(other, other.clusterRef == entry.clusterRef)[0] == entry)
-      .map(entry, string(entry.clusterRef.name) + '-client') : []
+      ? variables.spec.overrides.map(entry, string(entry.clusterRef.name) + '-client') : []
   - name: secrets
     expression: >-
       (variables.tls.map(tls, has(tls.secretRef), tls.secretRef)

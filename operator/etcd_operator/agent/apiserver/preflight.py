@@ -108,18 +108,19 @@ def check_switch(
     _check_reachable(target, probe.target_errors, same_etcd=same_etcd and bool(task.cluster_id))
     if current is not None and not same_etcd:
         _check_same_data(current, probe)
-    _check_overrides(task, pod, desired, target, prober)
+    _check_events_etcd(task, pod, desired, target, prober)
 
 
-def _check_overrides(task: Task, pod: Manifest, desired: Manifest, target: StorageConfig, prober: EtcdProber) -> None:
-    """Require that the etcd of each override responds with its expected ID. The controller decides about the data."""
-    current = container_overrides(container(pod, task.container))
-    for resource, servers in container_overrides(container(desired, task.container)).items():
-        override = replace(target, servers=servers)
-        probe = prober(override, None)
-        _check_cluster_ids(task.override_cluster_ids.get(resource, ""), probe.target_ids)
-        is_in_use = not set(servers).isdisjoint(current.get(resource, ()))
-        _check_reachable(override, probe.target_errors, same_etcd=is_in_use)
+def _check_events_etcd(task: Task, pod: Manifest, desired: Manifest, target: StorageConfig, prober: EtcdProber) -> None:
+    """Require that the etcd for Events, if there is one, responds with its expected ID."""
+    servers = container_overrides(container(desired, task.container)).get(EVENTS)
+    if servers is None:
+        return
+    events = replace(target, servers=servers)
+    probe = prober(events, None)
+    _check_cluster_ids(task.events_cluster_id, probe.target_ids)
+    current_servers = container_overrides(container(pod, task.container)).get(EVENTS, ())
+    _check_reachable(events, probe.target_errors, same_etcd=not set(servers).isdisjoint(current_servers))
 
 
 def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFiles, prober: EtcdProber) -> None:
@@ -131,18 +132,6 @@ def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFil
     """
     original = storage_config_with_tls(task, desired, files)
     current = storage_config_with_tls(task, pod, files)
-    _check_same_etcd(original, current, prober)
-    original_overrides = container_overrides(container(desired, task.container))
-    current_overrides = container_overrides(container(pod, task.container))
-    for resource in sorted({*original_overrides, *current_overrides} - {EVENTS}):
-        _check_same_etcd(
-            replace(original, servers=original_overrides.get(resource, original.servers)),
-            replace(current, servers=current_overrides.get(resource, current.servers)),
-            prober,
-        )
-
-
-def _check_same_etcd(original: StorageConfig, current: StorageConfig, prober: EtcdProber) -> None:
     probe = prober(original, current)
     if probe.same_cluster and original.prefix == current.prefix:
         return

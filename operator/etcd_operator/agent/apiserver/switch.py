@@ -23,6 +23,7 @@ from etcd_operator.agent.apiserver.record import (
 )
 from etcd_operator.core.apiserver import arguments, static_pod
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
+from etcd_operator.core.apiserver.overrides import check_only_events, container_overrides
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import ManifestError
 from etcd_operator.core.apiserver.task import (
@@ -90,6 +91,7 @@ class Switch:
             self.files.clean_up(name)
         node = self._load_state()
         self._check_mounted(node.applied, paths)
+        self._check_overrides(node)
         return node
 
     def _switch(self) -> Result:
@@ -170,6 +172,12 @@ class Switch:
                     f"Container {self.task.container} cannot access {path} on the node. Mount {PKI_FOLDER} or a parent"
                     " directory at the same path.",
                 )
+
+    def _check_overrides(self, node: NodeState) -> None:
+        """Refuse to edit a manifest with unsupported overrides. The operator sees only the mirror pod, which lags."""
+        overrides = container_overrides(static_pod.container(node.pod, self.task.container))
+        if node.applied != node.pod and (problem := check_only_events(STATIC_POD_PATH, overrides)):
+            raise RefusedError(problem.reason, problem.message)
 
     def _check_writable(self) -> None:
         for path in (STATIC_POD_PATH, *self._certificate_files()):

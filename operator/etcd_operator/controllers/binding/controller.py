@@ -15,15 +15,7 @@ from etcd_operator.controllers.binding.observe.drift import DriftHistory
 from etcd_operator.controllers.binding.observe.history import TemplateHistory
 from etcd_operator.controllers.binding.observe.leases import LeaseReader, LeaseWatch, ProcessKey
 from etcd_operator.controllers.binding.observe.observer import Observer
-from etcd_operator.controllers.binding.plan import (
-    deletion,
-    migration,
-    overrides,
-    renewal,
-    rules,
-    served_data,
-    stray_writes,
-)
+from etcd_operator.controllers.binding.plan import deletion, migration, renewal, rules, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.configuration import Missing, plan_configuration, plan_restart
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_object
 from etcd_operator.controllers.binding.state import client_config
@@ -183,8 +175,6 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""
         observed = await self._observer.observe(raw, self._clock.now(), refresh=refresh)
         desired = client_config.desired_client_config(observed)
-        if desired is not None and observed.binding.spec.target.kubeadm is None:
-            observed = await self._with_move_checks(observed, desired)
         return replace(
             observed,
             leases=await self._leases.read(observed, desired, memory.lease_watches, self._clock.monotonic()),
@@ -192,15 +182,6 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             drift=memory.drift.summarize(observed, self._clock.monotonic()),
             operator_namespace=self._context.settings.lease_namespace,
         )
-
-    async def _with_move_checks(self, observed: Observation, desired: EtcdClientConfig) -> Observation:
-        """If a move would need consent, find out whether it could run now, and whether there are objects to hide."""
-        problem = rules.find_problem(observed, desired) if overrides.resources_to_accept(observed) else None
-        if problem is None or problem.reason != Reason.MOVE_NOT_ACCEPTED:
-            return observed
-        if overrides.is_new_api_server(observed):
-            observed = replace(observed, empty_resources=await self._observer.find_empty_resources(observed, desired))
-        return replace(observed, probe_errors=await self._observer.probe_endpoints(observed, desired))
 
     async def _execute(self, memory: BindingMemory, observed: Observation, steps: Iterable[Step]) -> None:
         """Send the steps in order. Raises `RejectedError` or `KubeError`."""

@@ -16,7 +16,7 @@ from etcd_operator.api.binding import (
     OverrideStatus,
     StrayWrites,
 )
-from etcd_operator.controllers.binding.plan import overrides, stray_writes
+from etcd_operator.controllers.binding.plan import stray_writes
 from etcd_operator.controllers.binding.plan.field_managers import describe_disagreement
 from etcd_operator.controllers.binding.plan.kubeadm import is_retirement_due
 from etcd_operator.controllers.binding.plan.messages import (
@@ -37,8 +37,11 @@ from etcd_operator.controllers.binding.state.client_config import (
 )
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import Observation
-from etcd_operator.controllers.binding.state.storage_location import other_location
-from etcd_operator.core.apiserver.overrides import LEASES
+from etcd_operator.controllers.binding.state.storage_location import (
+    other_location,
+    readable_container,
+    stores_events_as_requested,
+)
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
 from etcd_operator.core.kube.conditions import (
     ConditionState,
@@ -52,9 +55,6 @@ from etcd_operator.core.kube.conditions import (
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import certificate_digest
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, list_names, sentences
-
-#: The problems that the user resolves in order to switch the API server.
-_SWITCH_REASONS = COMPARISON_REASONS | {Reason.COMPARISON_FAILED, Reason.MOVE_NOT_ACCEPTED}
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ def _evaluate(
     if overdue := sorted(observed.leases.overdue):
         message = (
             f"Pod {list_names(overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
-            f" {cluster_name(observed.cluster_for(LEASES))}, so it may use another etcd. Check that its image passes"
+            f" {cluster_name(observed)}, so it may use another etcd. Check that its image passes"
             " the arguments to kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
         )
         return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
@@ -117,16 +117,19 @@ def _describe_outage(observed: Observation) -> str:
         reported = cluster.cluster.status.conditions if cluster.cluster else ()
         available, degraded = find_condition(reported, "Available"), find_condition(reported, "Degraded")
         if available and degraded and (available.status, degraded.status) == ("False", "True"):
-            advice = "To run without that cluster and its objects, remove its entries from spec.overrides."
+            advice = "To run without that cluster and its Events, remove spec.overrides."
             cause = f"{cluster_name(cluster)} is unavailable ({available.reason})."
             return sentences(cause, cluster_status_hint(cluster), advice if cluster.is_override else "")
     return ""
 
 
 def _is_moving(observed: Observation) -> bool:
-    """Whether an instance, even a terminating one, may still write a resource to its previous etcd."""
-    is_leaving = any(pod.is_terminating and other_location(observed, pod) for pod in observed.pods)
-    return is_leaving or bool(overrides.unfinished_moves(observed))
+    """Whether a terminating instance may still write to its previous etcd."""
+    return any(
+        other_location(observed, pod) or not stores_events_as_requested(observed, readable_container(observed, pod))
+        for pod in observed.pods
+        if pod.is_terminating
+    )
 
 
 def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> bool:
@@ -141,7 +144,7 @@ def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> boo
 
 
 def _with_split_prefix(observed: Observation, report: _Report) -> _Report:
-    """Keep a binding from being ready while another API server on its prefix stores a resource elsewhere."""
+    """Keep a binding from being ready while another API server on its prefix stores Events elsewhere."""
     if report.phase not in ("Bound", "Manual"):
         return report
     split = find_split_prefix(observed)
@@ -286,7 +289,6 @@ def _status(
         current_etcd=_current_etcd(observed, problem),
         arguments=_arguments(observed, desired, problem),
         overrides=_overrides(observed, desired, problem),
-        move_id=_move_id(observed, problem),
         instances=pods,
         conditions=conditions(
             states,
@@ -348,27 +350,18 @@ def _overrides(
     """List the further EtcdClusters that the API server uses or is about to. Like `_arguments`, this reserves them."""
     if observed.cluster is None:
         return observed.binding.status.overrides
-    placement = observed.served_data.overrides if observed.served_data else {}
     entries = []
-    for override in observed.overrides:
-        name, served = override.cluster_name, override.served_data
-        if not override.resources:
-            servers = published_servers(override)
+    for events in sorted(observed.events_clusters, key=lambda events: events.cluster_name):
+        if events is not observed.events:
+            servers = published_servers(events)
         elif desired and problem is None:
-            servers = desired.override_servers[name]
+            servers = desired.events_servers
         else:
-            servers = published_servers(override) if is_using_prefix(override) else ()
-        resources = tuple(sorted(resource for resource, cluster in placement.items() if cluster == name))
-        if servers or resources or served:
-            cluster_id = served.cluster_id if served else None
-            entries.append(OverrideStatus(name=name, resources=resources, servers=servers, etcd_cluster_id=cluster_id))
+            servers = published_servers(events) if is_using_prefix(events) else ()
+        cluster_id = events.served_data.cluster_id if events.served_data else None
+        if servers or cluster_id:
+            entries.append(OverrideStatus(name=events.cluster_name, servers=servers, etcd_cluster_id=cluster_id))
     return tuple(entries)
-
-
-def _move_id(observed: Observation, problem: Problem | None) -> str | None:
-    """Drop the ID during an unrelated problem, so that an accepted move does not run when that problem ends."""
-    is_part_of_switch = problem is None or problem.reason in _SWITCH_REASONS
-    return overrides.move_id(observed) if is_part_of_switch else None
 
 
 def _current_etcd(observed: Observation, problem: Problem | None) -> str | None:

@@ -1,62 +1,72 @@
-"""Handles API servers that store some resources in other etcd clusters (--etcd-servers-overrides).
+"""Handles API servers that store their Events in a second etcd (--etcd-servers-overrides).
 
-A binding with overrides uses several EtcdClusters. To each of them, it must look like an ordinary binding, so that it
-gets the same protections. `clusters_of_binding` names the clusters, and `as_binding_of` returns that ordinary binding.
+Events expire after an hour and no controller depends on them, so they can move without their data. That is not true of
+other resources, so the operator refuses an API server that overrides any.
 
-Resources have the names that kubectl accepts, such as "events" or "leases.coordination.k8s.io".
+To the EtcdCluster for Events, a binding must look like an ordinary one, so that the cluster gets the same protections.
+`clusters_of_binding` names a binding's clusters, and `as_binding_of` returns that ordinary binding.
 """
 
 from collections.abc import Mapping, Sequence
 
 from etcd_operator.core.apiserver import arguments
+from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
+from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, list_names
 
 OVERRIDES_FLAG = "etcd-servers-overrides"
-#: Events expire after an hour and no controller depends on them, so they can move without their data. This resource
-#: also covers the group events.k8s.io, which shares its storage.
-EVENTS = "events"
-LEASES = "leases.coordination.k8s.io"
-#: The resources whose keys do not start with their name (SpecialDefaultResourcePrefixes in k8s.io/kubernetes,
-#: pkg/kubeapiserver/default_storage_factory_builder.go).
-_KEY_SEGMENTS = {"nodes": "minions", "endpoints": "services/endpoints"}
+#: The name of Events in the flag. It also covers the group events.k8s.io, which shares their storage.
+EVENTS = "/events"
+
+#: The servers of each resource, by its name in the flag.
+Overrides = Mapping[str, tuple[str, ...]]
 
 
-def format_overrides(servers_by_resource: Mapping[str, Sequence[str]]) -> str | None:
-    """Return the value of the flag, such as "/events#https://a:2379;https://b:2379". None without any resource."""
-    entries = []
-    for resource, servers in sorted(servers_by_resource.items()):
-        plural, _, group = resource.partition(".")
-        entries.append(f"{group}/{plural}#{';'.join(servers)}")
-    return ",".join(entries) or None
+def format_events_override(servers: Sequence[str]) -> str:
+    """Return the value of the flag, such as "/events#https://a:2379;https://b:2379"."""
+    return f"{EVENTS}#{';'.join(servers)}"
 
 
-def parse_overrides(value: str | None) -> dict[str, tuple[str, ...]]:
-    """Return the servers by resource. A malformed entry is kept, so that it is never mistaken for no override.
+def parse_overrides(value: str | None) -> Overrides:
+    """Parse the flag. A malformed entry is kept, so that it is never mistaken for no override.
 
-    The last entry for a resource wins (SetEtcdLocation in k8s.io/apiserver, pkg/server/storage/storage_factory.go).
+    A variable can expand to further entries, so it counts as a resource. The last entry for a resource wins
+    (SetEtcdLocation in k8s.io/apiserver, pkg/server/storage/storage_factory.go).
     """
-    servers_by_resource = {}
+    overrides = {}
     for entry in arguments.split_servers(value or ""):
-        name, _, servers = entry.partition("#")
-        group, _, plural = name.rpartition("/")
-        servers_by_resource[f"{plural}.{group}" if group else plural] = tuple(servers.split(";"))
-    return servers_by_resource
+        resource, _, servers = entry.partition("#")
+        overrides["a $(VARIABLE)" if "$(" in entry else resource] = tuple(servers.split(";"))
+    return overrides
 
 
-def container_overrides(container: Manifest) -> dict[str, tuple[str, ...]]:
-    """Return the servers of each resource that a container overrides. Raises `UnreadableArgumentsError`."""
+def container_overrides(container: Manifest) -> Overrides:
+    """Parse the flag of a container. Raises `UnreadableArgumentsError`."""
     return parse_overrides(arguments.flags(container).get(OVERRIDES_FLAG))
 
 
-def resource_key_prefix(prefix: str, resource: str) -> str:
-    """Return the start of all etcd keys of a built-in resource."""
-    return f"{prefix}/{_KEY_SEGMENTS.get(resource, resource.partition('.')[0])}/"
+def unsupported_resources(overrides: Overrides) -> list[str]:
+    return sorted(overrides.keys() - {EVENTS})
 
 
-def requested_overrides(binding: Manifest) -> dict[str, str]:
-    """Return the name of the EtcdCluster for each resource in `spec.overrides` of a raw ApiServerBinding."""
-    entries = (binding.get("spec") or {}).get("overrides") or ()
-    return {entry["resource"]: entry["clusterRef"]["name"] for entry in entries}
+def check_only_events(location: str, overrides: Overrides) -> Problem | None:
+    """Refuse overrides other than Events. `location` says where the flag is."""
+    resources = unsupported_resources(overrides)
+    if not resources:
+        return None
+    return Problem(
+        reason=Reason.OVERRIDES_SET,
+        message=f"The API server is not changed. The flag --{OVERRIDES_FLAG} of {location} lists"
+        f" {list_names(resources)[:MAX_CAUSE_CHARACTERS]}, and the operator supports only {EVENTS} with literal"
+        " addresses. Removing an entry hides the objects in its etcd. To keep them, stop all API servers, copy those"
+        " keys to the etcd in --etcd-servers, and only then remove the entry.",
+    )
+
+
+def requested_events_cluster(binding: Manifest) -> str | None:
+    """Return the name of the EtcdCluster in `spec.overrides` of a raw ApiServerBinding."""
+    entries = (binding.get("spec") or {}).get("overrides")
+    return entries[0]["clusterRef"]["name"] if entries else None
 
 
 def override_statuses(binding: Manifest) -> dict[str, Manifest]:
@@ -64,10 +74,13 @@ def override_statuses(binding: Manifest) -> dict[str, Manifest]:
     return {entry["name"]: entry for entry in (binding.get("status") or {}).get("overrides") or ()}
 
 
-def reported_overrides(binding: Manifest) -> dict[str, str]:
-    """Return the name of the EtcdCluster for each resource in `status.overrides` of a raw ApiServerBinding."""
-    entries = override_statuses(binding).items()
-    return {resource: cluster for cluster, entry in entries for resource in entry.get("resources") or ()}
+def published_events_cluster(binding: Manifest) -> str | None:
+    """Return the name of the EtcdCluster in which `status.arguments` of a raw ApiServerBinding stores Events."""
+    published = (binding.get("status") or {}).get("arguments") or ()
+    for name, entry in override_statuses(binding).items():
+        if f"--{OVERRIDES_FLAG}={format_events_override(entry.get('servers') or ())}" in published:
+            return name
+    return None
 
 
 def clusters_of_binding(binding: Manifest) -> list[tuple[str, str]]:
@@ -76,7 +89,7 @@ def clusters_of_binding(binding: Manifest) -> list[tuple[str, str]]:
     The main cluster, which `spec.clusterRef` names, is first.
     """
     namespace, main = cluster_of_binding(binding)
-    others = {*requested_overrides(binding).values(), *override_statuses(binding)} - {main}
+    others = {requested_events_cluster(binding) or main, *override_statuses(binding)} - {main}
     return [(namespace, name) for name in (main, *sorted(others))]
 
 

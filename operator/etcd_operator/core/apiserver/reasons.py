@@ -53,7 +53,6 @@ class Reason(StrEnum):
     WRITES_NOT_STOPPED = "WritesNotStopped"
     SPLIT_BRAIN_RISK = "SplitBrainRisk"
     STRAY_WRITES = "StrayWrites"
-    MOVE_NOT_ACCEPTED = "MoveNotAccepted"
 
     # The agent cannot update a control plane node.
     INVALID_SPEC = "InvalidSpec"

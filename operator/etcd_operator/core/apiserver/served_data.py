@@ -9,9 +9,8 @@ namespace, so it survives the EtcdCluster's namespace. A tenant can forge it, so
 allows that namespace, or did so earlier. A *tenant marker* shows the latter. It is in the operator's namespace, which
 outlives the EtcdCluster's.
 
-An API server with overrides has one record for each EtcdCluster. That of the main cluster also says which resources
-are stored in the others. That is a property of the prefix, so a new binding inherits it from the record with the latest
-move, even if that record is another API server's.
+An API server has another record for the EtcdCluster of its Events. The main record names that cluster, so that a later
+binding can release it.
 
 A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` is immutable and stays
 in Git, where it would reset the data at every later recreation. A *bootstrap marker* in the operator's namespace
@@ -21,13 +20,13 @@ therefore names the EtcdCluster that had this `spec.bootstrap.from` first. It ne
 import hashlib
 import re
 from collections.abc import Iterable, Mapping, Set
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple, dataclass
 from typing import Self
 
-from etcd_operator.api.binding import MAX_OVERRIDES
+from etcd_operator.api.binding import MAX_EVENTS_CLUSTERS
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX, PROGRAM
-from etcd_operator.core.apiserver.overrides import reported_overrides
+from etcd_operator.core.apiserver.overrides import override_statuses, published_events_cluster
 from etcd_operator.core.kube.names import (
     ACCEPT_DATA,
     CLIENT_CLUSTER,
@@ -43,7 +42,7 @@ from etcd_operator.core.kube.views import KubeObject
 #: Limits a value from the ConfigMap, which users can edit, before it appears in a message or a status.
 _MAX_VALUE_CHARS = 256
 _RECORD_PREFIX = "etcd-data-"
-_OVERRIDE_ENTRY = re.compile("([a-z0-9.]{1,63})=([a-z0-9][a-z0-9-]{0,62})")
+_CLUSTER_NAME = re.compile("[a-z0-9][a-z0-9-]{0,62}")
 _TENANT_KEY, _SOURCE_KEY, _UID_KEY = "tenantNamespace", "bootstrapSource", "etcdClusterUID"
 
 
@@ -93,21 +92,17 @@ class ServedData:
         former_cluster_ids: The IDs that this EtcdCluster had before. They do not include the source of the backup that
             it was created from, or else a `spec.bootstrap.from` that stays in Git would reset the data unnoticed.
         stale_pods: UIDs of the pods that ran before the user accepted other data. They still cache the old objects.
-        overrides: The name of the EtcdCluster for each resource that is not stored in this one.
-        moving_resources: The resources whose last move some instances have not followed yet.
-        planned_moves: The name of the destination EtcdCluster for each resource whose move is about to start. The move
-            can still fail, so `overrides` changes only when the API server's arguments show it.
-        move_count: Orders the records of a prefix. Each move sets it above that of all others.
+        events_clusters: The names of the other EtcdClusters in which an instance may store Events. A name is added
+            before the arguments change, and removed after the rollout.
+        settled_events_cluster: The one that all instances used at the end of the last rollout, if any.
     """
 
     api_server: ApiServer
     cluster_id: str
     former_cluster_ids: frozenset[str] = frozenset()
     stale_pods: frozenset[str] = frozenset()
-    overrides: Mapping[str, str] = field(default_factory=dict)
-    moving_resources: frozenset[str] = frozenset()
-    planned_moves: Mapping[str, str] = field(default_factory=dict)
-    move_count: int = 0
+    events_clusters: frozenset[str] = frozenset()
+    settled_events_cluster: str | None = None
 
     @classmethod
     def from_config_map(cls, config_map: KubeObject) -> Self:
@@ -129,11 +124,8 @@ class ServedData:
             cluster_id=value("clusterID") or "unknown",
             former_cluster_ids=frozenset(str(data.get("formerClusterIDs", "")).split()),
             stale_pods=frozenset(str(data.get("stalePods", "")).split()),
-            overrides=dict(_OVERRIDE_ENTRY.findall(str(data.get("overrides", "")))[:MAX_OVERRIDES]),
-            moving_resources=frozenset(str(data.get("movingResources", "")).split()),
-            # One change of the spec can remove all overrides and add as many others.
-            planned_moves=dict(_OVERRIDE_ENTRY.findall(str(data.get("plannedMoves", "")))[: 2 * MAX_OVERRIDES]),
-            move_count=int(value("moveCount")) if value("moveCount").isdecimal() else 0,
+            events_clusters=frozenset(_CLUSTER_NAME.findall(str(data.get("eventsClusters", "")))[:MAX_EVENTS_CLUSTERS]),
+            settled_events_cluster=value("settledEventsCluster") or None,
         )
 
     @classmethod
@@ -142,7 +134,12 @@ class ServedData:
         cluster_id = (binding.get("status") or {}).get("etcdClusterID")
         if not cluster_id:
             return None
-        return cls(api_server=ApiServer.of(binding), cluster_id=cluster_id, overrides=reported_overrides(binding))
+        return cls(
+            api_server=ApiServer.of(binding),
+            cluster_id=cluster_id,
+            events_clusters=frozenset(override_statuses(binding)),
+            settled_events_cluster=published_events_cluster(binding),
+        )
 
     def to_config_map(self) -> Manifest:
         api_server = self.api_server
@@ -154,10 +151,8 @@ class ServedData:
             "clusterID": self.cluster_id,
             "formerClusterIDs": " ".join(sorted(self.former_cluster_ids)),
             "stalePods": " ".join(sorted(self.stale_pods)),
-            "overrides": _format_placement(self.overrides),
-            "movingResources": " ".join(sorted(self.moving_resources)),
-            "plannedMoves": _format_placement(self.planned_moves),
-            "moveCount": str(self.move_count),
+            "eventsClusters": " ".join(sorted(self.events_clusters)),
+            "settledEventsCluster": self.settled_events_cluster or "",
         }
         return _config_map(api_server.namespace, api_server.record_name, api_server.cluster, data)
 
@@ -172,10 +167,6 @@ class ServedData:
     def is_ancestor_of(self, lineage: Set[str]) -> bool:
         """Whether data with this lineage (see `core.backup.lineage`) descends from the served data."""
         return self.cluster_id in lineage or not self.former_cluster_ids.isdisjoint(lineage)
-
-
-def _format_placement(clusters: Mapping[str, str]) -> str:
-    return " ".join(f"{resource}={cluster}" for resource, cluster in sorted(clusters.items()))
 
 
 def is_record(config_map: KubeObject) -> bool:

@@ -111,7 +111,10 @@ def apply_task(pod: Manifest, task: Task) -> Manifest:
     Raises `ManifestError` and `UnreadableArgumentsError`.
     """
     api_server = container(pod, task.container)
-    desired = arguments.with_etcd_flags(api_server, task.flags)
+    current = arguments.flags(api_server)
+    # Merging the occurrences of a repeated flag would restart the API server, even during a renewal.
+    changed = {name: value for name, value in task.flags.items() if current.get(name) != value}
+    desired = arguments.with_etcd_flags(api_server, changed)
     metadata = dict(pod.get("metadata") or {})
     annotations = dict(metadata.get("annotations") or {})
     for name, value in task.annotations.items():

@@ -101,7 +101,7 @@ class Task(_Message):
         observed_flags: The etcd flags that the operator observed, as returned by `arguments.flags`.
         known_endpoints: Addresses that are known to belong to the target etcd.
         cluster_id: Cluster ID of the target etcd in hex, or "" if unknown.
-        override_cluster_ids: By resource, the cluster ID in hex of the etcd in --etcd-servers-overrides.
+        events_cluster_id: The same for the etcd in --etcd-servers-overrides.
         accept_different_data: Switch without comparing the data of the current and the target etcd.
         verify_target: Require the target endpoints to respond, report that cluster ID, and have the same data.
         require_same_etcd: Require the target endpoints to belong to the current etcd, which other API servers use.
@@ -116,7 +116,7 @@ class Task(_Message):
     observed_flags: dict[str, str]
     known_endpoints: tuple[str, ...] = ()
     cluster_id: str = ""
-    override_cluster_ids: dict[str, str] = {}
+    events_cluster_id: str = ""
     accept_different_data: bool = False
     verify_target: bool = True
     require_same_etcd: bool = False

@@ -60,7 +60,6 @@ RESTORE = f"{GROUP}/restore"
 #: On an EtcdCluster: the etcd cluster ID whose data the user accepts although it differs from the requested backup.
 #: Or its UID, to accept other data than the API servers used (see `core.apiserver.served_data`).
 #: On an EtcdBackup: its etcd cluster ID, with which the user confirms that it supersedes the earlier backups.
-#: On an ApiServerBinding: its `status.moveID`, to move resources to another etcd without their objects.
 ACCEPT_DATA = f"{GROUP}/accept-data"
 #: On an ApiServerBinding: the ID in `status.strayWrites`, whose writes to another etcd the user has saved or given up.
 ACKNOWLEDGE_STRAY_WRITES = f"{GROUP}/acknowledge-stray-writes"
@@ -156,8 +155,8 @@ CLIENT_UID = f"{GROUP}/client-uid"
 #: On client pods in an EtcdCluster's namespace: the cluster whose NetworkPolicies always admit these pods. Unlike
 #: CLUSTER_LABEL, it does not imply ownership.
 CLIENT_OF = f"{GROUP}/client-of"
-#: The same for each further EtcdCluster of an API server: a label whose key is this prefix and the cluster's name.
-OVERRIDE_CLIENT_PREFIX = f"client-of.{GROUP}/"
+#: The same for the EtcdCluster in which an API server stores its Events.
+EVENTS_CLIENT_OF = f"{GROUP}/events-client-of"
 #: On namespaces, set by their owners: the namespaces whose EtcdClusters may copy client Secrets there.
 ACCEPTS_CLIENTS = f"{GROUP}/accept-clients-from"
 #: Separates the values in that label. A namespace name cannot contain it.

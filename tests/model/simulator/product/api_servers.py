@@ -25,7 +25,6 @@ from support.manifests import annotations, is_ready, is_terminating, secret_data
 #: ignores the container's arguments.
 GitConfig = Literal["no etcd", "old etcd", "script"]
 CONTAINER = "kube-apiserver"
-PODS, LEASES = "/pods", "coordination.k8s.io/leases"
 #: An etcd outside the simulation, which always responds.
 FOREIGN_ETCD = "https://foreign:2379"
 _SCRIPT = "/entrypoint.sh"
@@ -47,13 +46,10 @@ class Instance:
     certificate: bytes = b""
     members: dict[str, Process] = field(default_factory=dict)
 
-    def member_for(self, resource: str) -> Process | None:
-        return self.members.get(resource) or self.members.get("")
-
     @property
     def etcd(self) -> Process | None:
         """The member that has the tenant's objects, which are all pods."""
-        return self.member_for(PODS)
+        return self.members.get("")
 
     @property
     def servers(self) -> dict[str, list[str]]:
@@ -206,7 +202,7 @@ class ApiServer:
     def renew_leases(self) -> None:
         etcd = self._kubernetes.etcd
         for name, instance in self.instances.items():
-            member = instance.member_for(LEASES)
+            member = instance.etcd
             leader = etcd.leader_of(member) if member else None
             if leader and not leader.data.applied.alarms:
                 etcd.append(leader, f"renew {identity_lease_key(instance.prefix, name).decode()}")

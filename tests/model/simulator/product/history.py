@@ -245,7 +245,6 @@ class History:
         world, version = self._world, self._world.store.version
         for tenant in scene.names("ApiServerBinding"):
             world.user.acknowledge_stray_writes(tenant)
-            world.user.accept_move(tenant)
         if world.status("EtcdBackupSchedule", f"{scene.cluster}-auto").get("heldBackups"):
             world.user.accept_last_backup(scene.cluster)
         if ACCEPT_DATA in world.describe():

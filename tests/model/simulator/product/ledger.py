@@ -68,8 +68,6 @@ class Ledger:
     #: The tenants who give up what their API server wrote to its old etcd. The consent ends with a Git sync after the
     #: first switch.
     leaving_old_etcd: set[str] = field(default_factory=set)
-    #: The tenants who have accepted that their objects move to another EtcdCluster, until their binding is Ready.
-    moving_tenants: set[str] = field(default_factory=set)
     #: Whether the source's client has moved to a copy that accepts writes.
     has_migrated: bool = False
 

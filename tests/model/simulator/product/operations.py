@@ -29,7 +29,6 @@ from support.manifests import is_ready, is_terminating
 NEWER, OLDER = "3.7.3", "3.6.16"
 CLIENT_CAS: tuple[ClientCA, ...] = ("Managed", "Provided", "Issuer", "ClusterIssuer")
 PROPAGATIONS: tuple[Propagation, ...] = ("Background", "Foreground", "Orphan")
-_OVERRIDABLE = ("events", "leases.coordination.k8s.io", "pods")
 _parse_spec = lru_cache(maxsize=8)(EtcdClusterSpec.model_validate_json)
 
 
@@ -287,13 +286,9 @@ def bind_tenant(scene: Scene) -> None:
     is_first_switch = api_server.git_config == "old etcd" and ("ApiServerBinding", tenant) not in user.specs
     prefix = scene.random.choice([f"/{tenant}", f"/{tenant}", "/shared"])
     fields: Manifest = {"acceptDifferentData": is_first_switch, "sharePrefix": scene.chance(0.3)}
-    if scene.world.store.get("EtcdCluster", NEIGHBORS[scene.cluster]):
-        fields["overrides"] = overrides_for(scene.cluster, *_choose_resources(scene))
+    if scene.world.store.get("EtcdCluster", NEIGHBORS[scene.cluster]) and scene.chance(0.7):
+        fields["overrides"] = overrides_for(scene.cluster)
     user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, **fields)
-
-
-def _choose_resources(scene: Scene) -> list[str]:
-    return [resource for resource in _OVERRIDABLE if scene.chance()]
 
 
 def _have_neighbor_and_tenant(scene: Scene) -> None:
@@ -306,14 +301,12 @@ def _have_neighbor_and_tenant(scene: Scene) -> None:
 
 
 def _change_overrides(scene: Scene) -> None:
-    """Move resources, and usually accept that. The second binding of a shared prefix is sometimes forgotten."""
-    resources, tenant = _choose_resources(scene), scene.random.choice(scene.tenants or TENANTS)
-    bindings = [tenant, f"{tenant}-second"] if scene.chance(0.8) else [tenant]
-    for binding in bindings:
-        scene.world.user.override(binding, *resources)
-    scene.world.step()
-    for binding in bindings if scene.chance(0.7) else ():
-        scene.world.user.accept_move(binding)
+    """Add or remove the override. The second binding of a shared prefix is sometimes forgotten."""
+    tenant = scene.random.choice(scene.tenants or TENANTS)
+    live = scene.world.store.get("ApiServerBinding", tenant)
+    has_override = live is not None and bool(live["spec"]["overrides"])
+    for binding in [tenant, f"{tenant}-second"] if scene.chance(0.8) else [tenant]:
+        scene.world.user.separate_events(binding, enabled=not has_override)
 
 
 def _create_migration(scene: Scene) -> None:

@@ -24,7 +24,7 @@ from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
 from model.simulator.auth import common_name
 from model.simulator.etcd import Data, Process, Volume
-from model.simulator.product.api_servers import PODS, ApiServer, Instance
+from model.simulator.product.api_servers import ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
 from model.simulator.tls import is_trusted
@@ -114,8 +114,6 @@ class Promises:
         lost = self._ledger.of_tenant[tenant] - keys
         if tenant in self._ledger.bound_tenants:
             lost -= in_old_etcd
-        if tenant in self._ledger.moving_tenants:
-            lost &= self._ledger.written_to[cluster_of(instance.etcd.name)]
         require(1, not lost, f"the API server of {tenant} runs on data without {_some(lost)}")
         self._ledger.bound_tenants.add(tenant)
         if not any(other.etcd and other.etcd is api_server.old_etcd for other in api_server.instances.values()):
@@ -373,11 +371,7 @@ class Promises:
             return
         expected = {"": spec["clusterRef"]["name"]}
         for entry in spec["overrides"]:
-            plural, _, group = entry["resource"].partition(".")
-            expected[f"{group}/{plural}"] = entry["clusterRef"]["name"]
-        if tenant in self._ledger.moving_tenants and self._world.api_servers[tenant].instances:
-            self._ledger.moving_tenants.remove(tenant)
-            self._ledger.of_tenant[tenant] &= self._ledger.written_to[expected.get(PODS, expected[""])]
+            expected["/events"] = entry["clusterRef"]["name"]
         for pod, instance in self._world.api_servers[tenant].instances.items():
             if instance.etcd is None:
                 continue

@@ -321,12 +321,11 @@ class User:
         if self.create("ApiServerBinding", tenant, spec) and spec.get("acceptDifferentData"):
             self._ledger.leaving_old_etcd.add(tenant)
 
-    def override(self, binding: str, *resources: str) -> None:
-        """Store exactly these resources in the neighbor of the binding's cluster."""
+    def separate_events(self, binding: str, *, enabled: bool = True) -> None:
+        """Store Events in the neighbor of the binding's cluster, or stop that."""
         if live := self._store.get("ApiServerBinding", binding):
-            self.edit(
-                "ApiServerBinding", binding, overrides=overrides_for(live["spec"]["clusterRef"]["name"], *resources)
-            )
+            overrides = overrides_for(live["spec"]["clusterRef"]["name"]) if enabled else []
+            self.edit("ApiServerBinding", binding, overrides=overrides)
 
     def bind_second_api_server(self, tenant: str, **fields: Any) -> None:
         """Create the manual binding `TENANT-second` with the cluster, prefix and overrides of the tenant's binding."""
@@ -363,11 +362,6 @@ class User:
             self._ledger.leaving_old_etcd.add(tenant)
             self.annotate("ApiServerBinding", tenant, ACKNOWLEDGE_STRAY_WRITES, incident["id"])
 
-    def accept_move(self, binding: str) -> None:
-        if move_id := self._world.status("ApiServerBinding", binding).get("moveID"):
-            self._ledger.moving_tenants.add(binding)
-            self.annotate("ApiServerBinding", binding, ACCEPT_DATA, move_id)
-
     def accept_other_data(self, cluster: str) -> None:
         """Give up what the tenants wrote to earlier EtcdClusters of this name."""
         if live := self._store.get("EtcdCluster", cluster):
@@ -389,9 +383,9 @@ class User:
         self.create("EtcdMigration", MIGRATION, {"source": source, "clusterRef": {"name": MIGRATION_TARGET}})
 
 
-def overrides_for(cluster: str, *resources: str) -> list[Manifest]:
-    """Return the `spec.overrides` that stores the resources in the neighbor of a cluster."""
-    return [{"resource": resource, "clusterRef": {"name": NEIGHBORS[cluster]}} for resource in resources]
+def overrides_for(cluster: str) -> list[Manifest]:
+    """Return the `spec.overrides` that stores Events in the neighbor of a cluster."""
+    return [{"resource": "events", "clusterRef": {"name": NEIGHBORS[cluster]}}]
 
 
 def _field_set(patch: object) -> Manifest:

@@ -238,6 +238,15 @@ def test_old_api_server_is_killed_and_a_delayed_kubelet_gets_a_second_manifest(n
     assert (node.pid, node.flags) == (pid, NEW_FLAGS)
 
 
+def test_node_that_got_an_unsupported_override_during_the_wait_is_not_changed(node: Node) -> None:
+    flags = {**OLD_FLAGS, "etcd-servers-overrides": "/pods#https://other:2379"}
+    clusters = Clusters()
+    clusters.events = [lambda: node.run_with(short_pod(flags)), clusters.open]
+    assert run(node, clusters).reason == "OverridesSet"
+    assert node.flags == flags
+    assert node.files.read(str(NEW_FLAGS["etcd-keyfile"])) is None
+
+
 def test_manifest_that_kubeadm_wrote_during_the_wait_is_kept(node: Node) -> None:
     clusters = Clusters()
     clusters.events = [lambda: node.run_with(short_pod(OLD_FLAGS, {"upgraded": "yes"})), clusters.open]

@@ -17,6 +17,7 @@ from etcd_operator.agent.apiserver.preflight import EtcdProber, PreflightProbe
 from etcd_operator.agent.apiserver.record import RECORD_PATH, SAVED_MANIFEST_PATH, ReplacementStore
 from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.clients.etcd.keyspace import StorageConfig
+from etcd_operator.core.apiserver import static_pod
 from etcd_operator.core.apiserver import static_pod as manifest
 from etcd_operator.core.apiserver.task import PKI_FOLDER, STATIC_POD_PATH, TLS_FILES_BY_FLAG, Result, Task
 from etcd_operator.core.etcd.model import Comparison, KeyspaceSummary
@@ -163,12 +164,12 @@ def probe_with_override(override: PreflightProbe) -> EtcdProber:
 )
 def test_etcd_of_an_override_is_checked_from_the_node(node: Node, reported: PreflightProbe, reason: str) -> None:
     flags = {**NEW_FLAGS, "etcd-servers-overrides": f"/events#{OVERRIDE_SERVER}"}
-    task = plan(flags=flags, override_cluster_ids={"events": "e"})
+    task = plan(flags=flags, events_cluster_id="e")
     assert switch(node, task, prober=probe_with_override(reported)).reason == reason
     assert node.flags == (OLD_FLAGS if reason else flags)
 
 
-@pytest.mark.parametrize(("resource", "reason"), [("events", ""), ("pods", "ClusterIDMismatch")])
+@pytest.mark.parametrize(("resource", "reason"), [("events", ""), ("pods", "OverridesSet")])
 def test_revert_does_not_split_a_resource_between_two_etcds(node: Node, resource: str, reason: str) -> None:
     flags = {**NEW_FLAGS, "etcd-servers-overrides": f"/{resource}#{OVERRIDE_SERVER}"}
     switch(node, plan(flags=flags))
@@ -180,6 +181,17 @@ def test_revert_does_not_split_a_resource_between_two_etcds(node: Node, resource
     original = {name: OLD_FLAGS.get(name) for name in flags}
     revert = plan(flags=original, observed_flags=flags, verify_target=False, require_same_etcd=True)
     assert switch(node, revert, certificate={}, prober=probe).reason == reason
+
+
+def test_renewal_leaves_a_manifest_with_repeated_overrides_alone(node: Node) -> None:
+    switch(node)
+    edited = static_pod.read(node.manifest)
+    edited["spec"]["containers"][0]["command"] += [f"--etcd-servers-overrides=/{name}#a" for name in ("events", "pods")]
+    node.run_with(edited)
+    before = node.manifest
+    flags = {**NEW_FLAGS, "etcd-servers-overrides": "/events#a,/pods#a"}
+    assert switch(node, plan(flags=flags, observed_flags=flags)).succeeded
+    assert node.manifest == before
 
 
 def test_later_unhealthy_api_server_is_not_rolled_back(node: Node) -> None:

@@ -1,18 +1,20 @@
-"""Tests `spec.overrides` for the targets and settings that the product simulator lacks."""
+"""Tests `spec.overrides` for the targets that the product simulator lacks, and the refusal of other overrides."""
 
+import itertools
 import json
 from contextlib import suppress
+from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 
 import pytest
+import yaml
 
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
-from etcd_operator.controllers.binding.state.client_config import ORIGINAL
 from etcd_operator.core.apiserver.arguments import flags
 from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
-from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
-from etcd_operator.core.kube.names import ACCEPT_DATA, CLIENT_OF, OVERRIDE_CLIENT_PREFIX, Manifest
+from etcd_operator.core.kube.names import ACKNOWLEDGE_STRAY_WRITES, CLIENT_OF, EVENTS_CLIENT_OF, Manifest
 from etcd_operator.core.pki.issuing import generate_ca, issue
+from support.manifests import secret_data
 from unit.controllers.binding.test_controller import (
     FakeKube,
     ReconcileRunner,
@@ -24,15 +26,25 @@ from unit.controllers.binding.test_controller import (
     reconcile,
     secret,
 )
-from unit.controllers.binding.test_operator_crashes import NODES, CrashPoint, Killed, Scenario, delete_binding, is_bound
+from unit.controllers.binding.test_migration import CHECK, STANDBY, Migration
+from unit.controllers.binding.test_operator_crashes import (
+    NODES,
+    CrashPoint,
+    Killed,
+    Scenario,
+    Tenant,
+    delete_binding,
+    is_bound,
+)
 
 __all__ = ["kube", "reconcile"]
 
 INTERNAL_URL, EXTERNAL_URL = "https://e.ns.svc:2379", "https://192.0.2.1:32400"
+THIRD_URL = "https://192.0.2.1:32500"
 
 
-def overrides(*resources: str) -> list[Manifest]:
-    return [{"resource": resource, "clusterRef": {"name": "e"}} for resource in resources]
+def overrides(*clusters: str) -> list[Manifest]:
+    return [{"resource": "events", "clusterRef": {"name": name}} for name in clusters]
 
 
 def add_second_cluster(kube: FakeKube, url: str = INTERNAL_URL) -> None:
@@ -48,18 +60,26 @@ def add_second_cluster(kube: FakeKube, url: str = INTERNAL_URL) -> None:
     kube.put("EtcdCluster", "e", second)
 
 
+def add_third_cluster(kube: FakeKube) -> None:
+    """Add the EtcdCluster `f`, with the CA of `e`."""
+    kube.put("Secret", "f-client", secret(secret_data(kube.named("Secret", "e-client"))))
+    third = cluster()
+    third["status"]["endpoints"] = {"client": "https://f.ns.svc:2379", "members": [], "external": [THIRD_URL]}
+    kube.put("EtcdCluster", "f", third)
+
+
+def held_clusters(kube: FakeKube) -> list[str]:
+    return [entry["name"] for entry in status(kube).get("overrides", ())]
+
+
 def status(kube: FakeKube) -> Manifest:
     return dict(kube.named("ApiServerBinding", "b").get("status", {}))
 
 
-def set_overrides(kube: FakeKube, *resources: str) -> None:
+def set_overrides(kube: FakeKube, *clusters: str) -> None:
     live = kube.named("ApiServerBinding", "b")
-    live["spec"]["overrides"] = overrides(*resources)
+    live["spec"]["overrides"] = overrides(*clusters)
     live["metadata"]["generation"] += 1
-
-
-def accept_move(kube: FakeKube) -> None:
-    kube.named("ApiServerBinding", "b")["metadata"]["annotations"] = {ACCEPT_DATA: status(kube)["moveID"]}
 
 
 def test_pods_have_a_network_policy_label_for_each_cluster_in_the_spec(
@@ -69,29 +89,35 @@ def test_pods_have_a_network_policy_label_for_each_cluster_in_the_spec(
         return dict(kube.named("Deployment", "api")["spec"]["template"]["metadata"]["labels"])
 
     add_second_cluster(kube)
-    set_overrides(kube, "events")
+    set_overrides(kube, "e")
     reconcile(8)
     assert f"--{OVERRIDES_FLAG}=/events#{INTERNAL_URL}" in arguments(kube)
-    assert labels() == {CLIENT_OF: "a", f"{OVERRIDE_CLIENT_PREFIX}e": "true"}
+    assert labels() == {CLIENT_OF: "a", EVENTS_CLIENT_OF: "e"}
     set_overrides(kube)
     reconcile(8)
     assert labels() == {CLIENT_OF: "a"}
 
 
-def test_manual_target_gets_the_arguments_of_a_move_only_after_consent(
-    kube: FakeKube, reconcile: ReconcileRunner
+@pytest.mark.parametrize("last", [("f",), ("e",), ()])
+def test_previous_cluster_is_held_until_its_last_pod_is_gone(
+    kube: FakeKube, reconcile: ReconcileRunner, last: tuple[str, ...]
 ) -> None:
     add_second_cluster(kube)
-    kube.put("ApiServerBinding", "b", binding(target={"manual": {}}))
-    reconcile(5)
-    before = status(kube)["arguments"]
-    set_overrides(kube, "secrets")
-    reconcile(5)
-    assert (bound_reason(kube), status(kube)["arguments"]) == ("MoveNotAccepted", before)
-    accept_move(kube)
-    reconcile(5)
-    assert status(kube)["arguments"] == [*before, f"--{OVERRIDES_FLAG}=/secrets#{INTERNAL_URL}"]
-    assert "moveID" not in status(kube)
+    add_third_cluster(kube)
+    for name in "ef":
+        set_overrides(kube, name)
+        reconcile(8)
+        assert f"--{OVERRIDES_FLAG}=/events#https://{name}.ns.svc:2379" in arguments(kube)
+        template = kube.named("Deployment", "api")["spec"]["template"]
+        kube.put("Pod", name, {**template, "status": {}})
+    set_overrides(kube, *last)
+    reconcile(8)
+    assert held_clusters(kube) == ["e", "f"]
+    for name in {"e", "f"} - set(last):
+        del kube.objects["Pod", "ns", name]
+    reconcile(4)
+    assert held_clusters(kube) == list(last)
+    assert len([key for key in kube.objects if key[0] == "ConfigMap"]) == 1 + len(last)
 
 
 def test_cluster_without_tls_cannot_be_combined_with_one_that_has_it(
@@ -99,14 +125,14 @@ def test_cluster_without_tls_cannot_be_combined_with_one_that_has_it(
 ) -> None:
     add_second_cluster(kube, "http://e.ns.svc:2379")
     kube.put("Secret", "e-client", secret({}))
-    set_overrides(kube, "events")
+    set_overrides(kube, "e")
     reconcile(5)
     assert (bound_reason(kube), arguments(kube)) == ("InvalidSpec", ["--v=2"])
 
 
 def test_flag_that_the_status_would_truncate_is_refused(kube: FakeKube, reconcile: ReconcileRunner) -> None:
     add_second_cluster(kube, f"https://{'e' * 4096}:2379")
-    set_overrides(kube, "events")
+    set_overrides(kube, "e")
     reconcile(5)
     assert "more than 4096 characters" in status(kube)["message"]
 
@@ -140,11 +166,11 @@ def scenario(monkeypatch: pytest.MonkeyPatch) -> Scenario:
 
 @pytest.mark.parametrize("crash_at", [None, *range(6)])
 def test_kubeadm_nodes_follow_an_override_and_its_removal(scenario: Scenario, crash_at: int | None) -> None:
-    set_overrides(scenario.host, "events")
+    set_overrides(scenario.host, "e")
     for crash in (CrashPoint(at=crash_at, after=True), CrashPoint()):
         with suppress(Killed):
             scenario.run_operator(crash, lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
-    expected = {"name": "e", "resources": ["events"], "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}
+    expected = {"name": "e", "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}
     assert status(scenario.host)["overrides"] == [expected]
 
     def is_removed(_: Scenario) -> bool:
@@ -158,17 +184,8 @@ def test_kubeadm_nodes_follow_an_override_and_its_removal(scenario: Scenario, cr
     assert len([key for key in scenario.host.objects if key[0] == "ConfigMap"]) == 1
 
 
-def test_kubeadm_move_needs_consent_and_is_no_incident(scenario: Scenario) -> None:
-    set_overrides(scenario.host, "pods")
-    scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "MoveNotAccepted")
-    assert not any(node_overrides(scenario))
-    accept_move(scenario.host)
-    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/pods#{EXTERNAL_URL}"))
-    assert "strayWrites" not in status(scenario.host)
-
-
 def test_revert_removes_the_overrides_from_nodes_and_kubeadm_config(scenario: Scenario) -> None:
-    set_overrides(scenario.host, "events")
+    set_overrides(scenario.host, "e")
     scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
     delete_binding(scenario)
     scenario.run_operator(CrashPoint(), Scenario.is_reverted)
@@ -176,66 +193,200 @@ def test_revert_removes_the_overrides_from_nodes_and_kubeadm_config(scenario: Sc
     assert OVERRIDES_FLAG not in kubeadm_config(scenario)
 
 
-def test_revert_does_not_give_the_nodes_an_override_that_was_removed(scenario: Scenario) -> None:
-    for node in NODES:
-        annotations = scenario.tenant.server(node)["metadata"]["annotations"]
-        original = json.loads(annotations[ORIGINAL]) | {OVERRIDES_FLAG: f"/pods#{EXTERNAL_URL}"}
-        annotations[ORIGINAL] = json.dumps(original)
-    delete_binding(scenario)
-    scenario.run_operator(
-        CrashPoint(), lambda _: not scenario.host.named("ApiServerBinding", "b")["metadata"].get("finalizers")
-    )
-    assert not any(node_overrides(scenario))
+def test_kubeadm_nodes_change_to_another_cluster(scenario: Scenario) -> None:
+    add_third_cluster(scenario.host)
+    set_overrides(scenario.host, "e")
+    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
+    set_overrides(scenario.host, "f")
+    scenario.run_operator(CrashPoint(), lambda _: "e" not in held_clusters(scenario.host))
+    assert has_overrides(scenario, f"/events#{THIRD_URL}")
 
 
-def test_kubeadm_move_that_is_undone_while_the_agent_runs_needs_consent(scenario: Scenario) -> None:
-    set_overrides(scenario.host, "pods")
-    scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "MoveNotAccepted")
-    accept_move(scenario.host)
-    with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setattr(scenario.tenant, "tick", lambda: None)
+def run(scenario: Scenario, reconciles: int = 8) -> None:
+    counter = itertools.count()
+    scenario.run_operator(CrashPoint(), lambda _: next(counter) == reconciles)
+
+
+@pytest.mark.parametrize("is_first_switch", [False, True])
+def test_override_can_be_removed_while_an_agent_adds_it(monkeypatch: pytest.MonkeyPatch, is_first_switch: bool) -> None:
+    scenario = Scenario(monkeypatch=monkeypatch)
+    add_second_cluster(scenario.host)
+    scenario.bind()
+    if not is_first_switch:
+        scenario.run_operator(CrashPoint(), is_bound)
+    set_overrides(scenario.host, "e")
+    with pytest.MonkeyPatch.context() as stalled:
+        stalled.setattr(scenario.tenant, "tick", lambda: None)
         scenario.run_operator(CrashPoint(), lambda _: bool(scenario.secrets()))
-        assert not status(scenario.host)["overrides"][0].get("resources")
         for agent in scenario.tenant.agents().values():
             agent.setdefault("status", {"phase": "Running"})
         set_overrides(scenario.host)
-        scenario.run_operator(
-            CrashPoint(),
-            lambda _: "is running" in status(scenario.host)["message"] and "moveID" not in status(scenario.host),
-        )
-    scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "MoveNotAccepted")
-    assert status(scenario.host)["overrides"][0]["resources"] == ["pods"]
+        run(scenario)
+    assert held_clusters(scenario.host) == ["e"]
+    scenario.run_operator(CrashPoint(), lambda _: not held_clusters(scenario.host))
+    assert has_overrides(scenario, None)
 
 
-@pytest.mark.parametrize("resource", ["events", "pods"])
-def test_first_kubeadm_switch_is_not_recorded_while_the_agent_can_refuse_it(
-    monkeypatch: pytest.MonkeyPatch, resource: str
-) -> None:
+def test_first_kubeadm_switch_is_not_recorded_while_the_agent_can_refuse_it(monkeypatch: pytest.MonkeyPatch) -> None:
     scenario = Scenario(monkeypatch=monkeypatch)
     add_second_cluster(scenario.host)
-    scenario.bind(overrides=overrides(resource))
-    if resource != "events":
-        scenario.run_operator(CrashPoint(), lambda _: "moveID" in status(scenario.host))
-        accept_move(scenario.host)
+    scenario.bind(overrides=overrides("e"))
     scenario.run_operator(CrashPoint(), lambda _: bool(scenario.tenant.agents()))
     assert not [key for key in scenario.host.objects if key[0] == "ConfigMap"]
     assert "etcdClusterID" not in json.dumps(status(scenario.host))
-    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/{resource}#{EXTERNAL_URL}"))
-    expected = {"name": "e", "resources": [resource], "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}
-    assert status(scenario.host)["overrides"] == [expected]
+    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
+    assert status(scenario.host)["overrides"] == [{"name": "e", "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}]
 
 
-@pytest.mark.parametrize("resources", [(), ("pods",)])
-def test_kubeadm_successor_inherits_the_overrides(monkeypatch: pytest.MonkeyPatch, resources: tuple[str, ...]) -> None:
+# --- Other overrides are refused
+
+FLAG = f"--{OVERRIDES_FLAG}"
+PODS, EVENTS = "/pods#https://other:2379", "/events#https://other:2379"
+SPELLINGS = {
+    "plain": [f"{FLAG}={PODS}"],
+    "mixed": [f"{FLAG}={EVENTS},{PODS}"],
+    "repeated": [f"{FLAG}={PODS}", f"{FLAG}={EVENTS}", f"{FLAG}="],
+    "separate": [FLAG, PODS],
+    "underscores": [f"--etcd_servers_overrides={PODS}"],
+    "variable": [f"{FLAG}=$(OVERRIDES)"],
+    "variable address": [f"{FLAG}=/events#$(URL)"],
+    "variable flag": ["$(FLAG)"],
+    "shell": ["sh", "-c", f"kube-apiserver {FLAG}={PODS}"],
+}
+EXTRA_ARGS = {
+    "config": [{"name": OVERRIDES_FLAG, "value": PODS}],
+    "config repeated": [{"name": OVERRIDES_FLAG, "value": value} for value in (EVENTS, PODS, EVENTS)],
+    "config underscores": [{"name": "etcd_servers_overrides", "value": PODS}],
+    "config v1beta3": {OVERRIDES_FLAG: f"{EVENTS},{PODS}"},
+}
+with_and_without_events = pytest.mark.parametrize("clusters", [(), ("e",)], ids=["no spec", "spec"])
+
+
+def add_to_container(pod: Manifest, spelling: str) -> None:
+    (container,) = pod["spec"]["containers"]
+    if spelling == "shell":
+        container["command"] = SPELLINGS[spelling]
+    else:
+        container["args"] = [*container.get("args", ()), *SPELLINGS[spelling]]
+
+
+def add_to_control_plane(tenant: Tenant, spelling: str) -> None:
+    """Add the override to only the last node, or to only kubeadm-config."""
+    if spelling in SPELLINGS:
+        add_to_container(tenant.server(NODES[-1]), spelling)
+        return
+    data = tenant.named("ConfigMap", "kubeadm-config", KUBE_SYSTEM)["data"]
+    config = yaml.safe_load(data["ClusterConfiguration"]) | {"apiServer": {"extraArgs": EXTRA_ARGS[spelling]}}
+    data["ClusterConfiguration"] = yaml.safe_dump(config)
+
+
+def assert_refused(kube: FakeKube, spelling: str) -> None:
+    if spelling in ("variable flag", "shell"):
+        assert bound_reason(kube) == "ArgumentsUnreadable"
+    else:
+        assert bound_reason(kube) == "OverridesSet"
+        assert "Removing an entry hides the objects in its etcd" in status(kube)["message"]
+
+
+def workloads_and_secrets(kube: FakeKube) -> list[Manifest]:
+    return deepcopy([raw for raw in kube.objects.values() if raw["kind"] in ("Deployment", "Secret")])
+
+
+@with_and_without_events
+@pytest.mark.parametrize("was_bound", [False, True])
+@pytest.mark.parametrize("spelling", SPELLINGS)
+@pytest.mark.parametrize("reconcile", [True], indirect=True)
+def test_workload_is_unchanged_until_its_other_override_is_removed(
+    kube: FakeKube, reconcile: ReconcileRunner, spelling: str, was_bound: bool, clusters: tuple[str, ...]
+) -> None:
+    add_second_cluster(kube)
+    set_overrides(kube, *clusters)
+    reconcile(8 if was_bound else 0)
+    supported = deepcopy(kube.named("Deployment", "api"))
+    add_to_container(kube.named("Deployment", "api")["spec"]["template"], spelling)
+    before = workloads_and_secrets(kube)
+    reconcile(5)
+    assert workloads_and_secrets(kube) == before
+    assert_refused(kube, spelling)
+    kube.put("Deployment", "api", supported)
+    reconcile(8)
+    assert bound_reason(kube) == "Bound"
+
+
+@pytest.mark.parametrize("policy", ["Retain", "Revert"])
+def test_deletion_leaves_a_workload_with_another_override_alone(
+    kube: FakeKube, reconcile: ReconcileRunner, policy: str
+) -> None:
+    kube.put("ApiServerBinding", "b", binding(deletionPolicy=policy))
+    reconcile(8)
+    arguments(kube).extend(SPELLINGS["mixed"])
+    before = workloads_and_secrets(kube)
+    kube.named("ApiServerBinding", "b")["metadata"]["deletionTimestamp"] = "2026-11-21T10:00:00Z"
+    reconcile(2)
+    assert workloads_and_secrets(kube) == before
+    assert not kube.named("ApiServerBinding", "b")["metadata"].get("finalizers")
+    assert kube.events[-1].startswith("RevertFailed") == (policy == "Revert")
+
+
+@with_and_without_events
+@pytest.mark.parametrize("spelling", [*SPELLINGS, *EXTRA_ARGS])
+def test_control_plane_with_another_override_is_not_bound(
+    monkeypatch: pytest.MonkeyPatch, spelling: str, clusters: tuple[str, ...]
+) -> None:
     scenario = Scenario(monkeypatch=monkeypatch)
     add_second_cluster(scenario.host)
-    earlier = ApiServer(namespace="ns", cluster=("ns", "a"), kind="manual", name="", container="", prefix="/registry")
-    record = ServedData(api_server=earlier, cluster_id="1", overrides={"pods": "e"}, move_count=1)
-    scenario.host.put("ConfigMap", earlier.record_name, record.to_config_map())
-    scenario.bind(overrides=overrides(*resources))
-    if not resources:
-        scenario.run_operator(CrashPoint(), lambda _: "moveID" in status(scenario.host))
-        accept_move(scenario.host)
-    flag = f"/pods#{EXTERNAL_URL}" if resources else None
+    add_to_control_plane(scenario.tenant, spelling)
+    before = deepcopy(scenario.tenant.objects)
+    scenario.bind(overrides=overrides(*clusters))
+    run(scenario, 4)
+    assert scenario.tenant.objects == before
+    assert_refused(scenario.host, spelling)
+
+
+@with_and_without_events
+@pytest.mark.parametrize("spelling", ["plain", "config"])
+def test_bound_control_plane_is_unchanged_until_its_other_override_is_removed(
+    scenario: Scenario, spelling: str, clusters: tuple[str, ...]
+) -> None:
+    supported = deepcopy(scenario.tenant.objects)
+    add_to_control_plane(scenario.tenant, spelling)
+    before = deepcopy(scenario.tenant.objects)
+    set_overrides(scenario.host, *clusters)
+    run(scenario)
+    assert scenario.tenant.objects == before
+    assert_refused(scenario.host, spelling)
+    scenario.tenant.objects = supported
+    if spelling != "config":  # The node may have written to the other etcd.
+        scenario.run_operator(CrashPoint(), lambda _: bound_reason(scenario.host) == "StrayWrites")
+        consent = {ACKNOWLEDGE_STRAY_WRITES: status(scenario.host)["strayWrites"]["id"]}
+        scenario.host.named("ApiServerBinding", "b")["metadata"]["annotations"] = consent
+    flag = f"/events#{EXTERNAL_URL}" if clusters else None
     scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, flag))
-    assert status(scenario.host)["etcdClusterID"] == "1"
+
+
+@pytest.mark.parametrize("spelling", ["mixed", "shell", "config"])
+def test_control_plane_with_another_override_is_not_reverted(scenario: Scenario, spelling: str) -> None:
+    add_to_control_plane(scenario.tenant, spelling)
+    before = deepcopy(scenario.tenant.objects)
+    delete_binding(scenario)
+    run(scenario)
+    assert scenario.tenant.objects == before
+    assert not scenario.host.named("ApiServerBinding", "b")["metadata"].get("finalizers")
+    assert scenario.host.events[-1].startswith("RevertFailed")
+
+
+@pytest.mark.parametrize("stage", [CHECK, STANDBY], ids=["Check", "Standby"])
+@pytest.mark.parametrize("spelling", ["mixed", "config"])
+def test_migration_waits_until_another_override_is_removed(
+    monkeypatch: pytest.MonkeyPatch, spelling: str, stage: Manifest
+) -> None:
+    migration = Migration(monkeypatch)
+    supported = deepcopy(migration.tenant.objects)
+    add_to_control_plane(migration.tenant, spelling)
+    before = deepcopy(migration.tenant.objects)
+    migration.bind(migration=stage)
+    assert (migration.verdict, migration.tenant.objects) == (("False", "OverridesSet"), before)
+    assert_refused(migration.host, spelling)
+    migration.tenant.objects = supported
+    migration.run()
+    assert migration.verdict == ("True", "WaitingForCutover")

@@ -10,6 +10,7 @@ from unit.controllers.binding.test_controller import (
     ACCESS,
     FakeKube,
     ReconcileRunner,
+    arguments,
     binding,
     bound_reason,
     cluster,
@@ -118,22 +119,24 @@ def test_consent_covers_one_recreation(kube: FakeKube, reconcile: ReconcileRunne
     assert bound_reason(kube) == "ClusterIDMismatch"
 
 
-@pytest.mark.parametrize("has_left", [False, True])
-def test_consent_restarts_only_a_workload_that_uses_the_cluster(
-    kube: FakeKube, reconcile: ReconcileRunner, has_left: bool
+@pytest.mark.parametrize("change", ["", "other etcd", "other override"])
+def test_consent_restarts_only_a_workload_that_uses_just_the_cluster(
+    kube: FakeKube, reconcile: ReconcileRunner, change: str
 ) -> None:
     reconcile(5)
     template = kube.named("Deployment", "api")["spec"]["template"]
     metadata = {**template["metadata"], "creationTimestamp": "2026-11-30T00:00:00Z"}
     kube.put("Pod", "running", {**template, "metadata": metadata, "status": {}})
-    if has_left:
+    if change == "other override":
+        arguments(kube).append("--etcd-servers-overrides=/pods#http://old:2379")
+    if change == "other etcd":
         kube.put("Deployment", "api", deployment("--etcd-servers=http://old:2379"))
     put_cluster(kube, "2", uid="second", accepted="second")
 
     reconcile(1)
 
     template = kube.named("Deployment", "api")["spec"]["template"]
-    assert (CLUSTER_ID in template.get("metadata", {}).get("annotations", {})) == (not has_left)
+    assert (CLUSTER_ID in template.get("metadata", {}).get("annotations", {})) == (not change)
 
 
 def test_binding_that_never_switched_remembers_nothing(kube: FakeKube, reconcile: ReconcileRunner) -> None:

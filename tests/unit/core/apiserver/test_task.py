@@ -34,7 +34,7 @@ def test_plan_round_trips() -> None:
         "observedFlags": OLD_FLAGS,
         "knownEndpoints": ["https://a:2379"],
         "clusterId": "c",
-        "overrideClusterIds": {},
+        "eventsClusterId": "",
         "acceptDifferentData": True,
         "verifyTarget": False,
         "requireSameEtcd": False,

@@ -11,7 +11,6 @@ from etcd_operator.controllers.binding.state.client_config import EtcdClientConf
 from etcd_operator.controllers.binding.state.instances import describe_instance
 from etcd_operator.controllers.binding.state.observation import LeaseEvidence, Observation
 from etcd_operator.core.apiserver.leases import lease_key_prefixes, lease_keys
-from etcd_operator.core.apiserver.overrides import LEASES
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.kube.views import Pod
@@ -77,7 +76,7 @@ class LeaseReader:
 
     async def _read_revisions(self, observed: Observation) -> tuple[int, dict[bytes, int]]:
         """Return etcd's revision, and the revision of each lease's last write. Raises `EtcdError`."""
-        servers = desired_servers(observed.cluster_for(LEASES))
+        servers = desired_servers(observed)
         resolved = await self._destinations.resolve(servers, observed.binding.metadata.namespace)
         storage = desired_storage(observed, resolved)
         failure = next(iter((resolved.refused | resolved.unavailable).values()), "")
@@ -103,7 +102,7 @@ class LeaseReader:
 
 def _find_unverified_pods(observed: Observation, desired: EtcdClientConfig | None) -> dict[ProcessKey, Pod]:
     """Return the running pods of a workload that have the desired arguments, but no evidence yet."""
-    cluster_id = observed.cluster_for(LEASES).etcd_cluster_id
+    cluster_id = observed.etcd_cluster_id
     if observed.workload is None or not cluster_id:
         return {}
     pods = {}

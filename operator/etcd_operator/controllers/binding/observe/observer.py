@@ -2,8 +2,7 @@
 
 import asyncio
 import base64
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -33,16 +32,10 @@ from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import split_servers
 from etcd_operator.core.apiserver.files import FileSource, file_source
 from etcd_operator.core.apiserver.identity import client_secret_of
-from etcd_operator.core.apiserver.overrides import (
-    as_binding_of,
-    clusters_of_binding,
-    requested_overrides,
-    resource_key_prefix,
-)
-from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, is_record
-from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Comparison, Endpoint, TLSIdentity
-from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces, client_labels
+from etcd_operator.core.apiserver.overrides import as_binding_of, clusters_of_binding, requested_events_cluster
+from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
+from etcd_operator.core.etcd.model import Comparison, TLSIdentity
+from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import Context
@@ -80,19 +73,19 @@ class Observer:
         if observed.cluster is None:
             return base
         observed = await _with_record(reader, observed)
-        if refresh or observed.data_record is None or not binding.status.arguments:
-            observed = replace(observed, prefix_records=await _list_prefix_records(reader, ApiServer.of(raw)))
         secret_copy = None
         if client_config.is_cross_namespace(base):
             secret_copy = await reader.get(SECRETS, binding.metadata.namespace, client_config.secret_name(base))
-        overrides = [
-            await _with_record(reader, await self._with_cluster(reader, override, refresh=refresh))
-            for override in _find_overrides(base, observed.served_data)
-        ]
+        events_clusters = {
+            events.cluster_name: await _with_record(reader, await self._with_cluster(reader, events, refresh=refresh))
+            for events in _find_events_clusters(base, observed.served_data)
+        }
+        requested = events_clusters.pop(requested_events_cluster(raw) or "", None)
         return replace(
             observed,
             secret_copy=Secret.optional(secret_copy),
-            overrides=tuple(overrides),
+            events=requested,
+            former_events=tuple(events_clusters.values()),
             host_addresses=await self._host_addresses() if refresh else frozenset(),
         )
 
@@ -114,26 +107,11 @@ class Observer:
     async def probe_endpoints(self, observed: Observation, desired: EtcdClientConfig) -> dict[str, str]:
         """Read from each endpoint with the client certificate. Return the error per endpoint, or "" on success."""
         errors: dict[str, str] = {}
-        for servers in (desired.servers, *desired.override_servers.values()):
+        for servers in filter(None, (desired.servers, desired.events_servers)):
             resolved = await self._destinations.resolve(servers, observed.binding.metadata.namespace)
             errors |= await keyspace.check_read_access(self._context.etcd, desired_storage(observed, resolved))
             errors |= resolved.unavailable | resolved.refused
         return errors
-
-    async def find_empty_resources(self, observed: Observation, desired: EtcdClientConfig) -> frozenset[str]:
-        """Return the resources in `spec.overrides` that are known to have no keys in the main EtcdCluster."""
-        resolved = await self._destinations.resolve(desired.servers, observed.binding.metadata.namespace)
-        storage = desired_storage(observed, resolved)
-        for endpoint in storage.endpoints:
-            with suppress(EtcdError):
-                resources = observed.requested_placement
-                return frozenset([name for name in resources if await self._is_empty(endpoint, storage.prefix, name)])
-        return frozenset()
-
-    async def _is_empty(self, endpoint: Endpoint, prefix: str, resource: str) -> bool:
-        start = resource_key_prefix(prefix, resource).encode()
-        page = await self._context.etcd.range(endpoint, start, start + b"\xff", limit=1, keys_only=True)
-        return not page.pairs
 
     async def compare_data(self, observed: Observation, desired: EtcdClientConfig) -> Comparison:
         """Compare the data in the API server's current etcd with the data in the desired etcd."""
@@ -276,30 +254,16 @@ async def _with_record(reader: Reader, observed: Observation) -> Observation:
     return replace(observed, data_record=ServedData.from_config_map(config_map), record_config_map=config_map)
 
 
-async def _list_prefix_records(reader: Reader, api_server: ApiServer) -> tuple[ServedData, ...]:
-    """Return the records of the namespace's API servers that have this EtcdCluster and prefix."""
-    listed = await reader.list(CONFIGMAPS, api_server.namespace, labels=client_labels(*api_server.cluster))
-    records = map(ServedData.from_config_map, filter(is_record, map(KubeObject, listed)))
-    return tuple(record for record in records if record.api_server.prefix == api_server.prefix)
-
-
-def _find_overrides(base: Observation, served: ServedData | None) -> list[Observation]:
-    """Return an observation without its EtcdCluster for each override in the spec, the status or the record."""
+def _find_events_clusters(base: Observation, served: ServedData | None) -> Iterator[Observation]:
+    """Yield an observation without its EtcdCluster for each one that the spec, the status or the record names."""
     if base.binding.migration is not None:
-        return []
-    requested, recorded = requested_overrides(base.raw), served.overrides if served else {}
-    established = {name for resource, name in recorded.items() if served and resource not in served.moving_resources}
-    planned = served.planned_moves.values() if served else ()
-    names = {*(name for _, name in clusters_of_binding(base.raw)), *recorded.values(), *planned} - {base.cluster_name}
-    overrides = []
-    for name in sorted(names):
+        return
+    names = {name for _, name in clusters_of_binding(base.raw)}.union(served.events_clusters if served else ())
+    for name in sorted(names - {base.cluster_name}):
         raw = as_binding_of(base.raw, name)
-        resources = tuple(resource for resource, cluster in requested.items() if cluster == name)
         binding = ApiServerBinding.model_validate(raw)
-        overrides.append(
-            replace(base, raw=raw, binding=binding, resources=resources, is_established=name in established)
-        )
-    return overrides
+        is_settled = served is not None and served.settled_events_cluster == name
+        yield replace(base, raw=raw, binding=binding, is_override=True, is_settled=is_settled)
 
 
 class _UnreadableFileError(Exception):

@@ -19,6 +19,7 @@ from etcd_operator.controllers.binding.plan.steps import (
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
+from etcd_operator.controllers.binding.state.storage_location import readable_container, stores_events_as_requested
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import BINDING_FINALIZER, Manifest
@@ -68,6 +69,17 @@ def _record_switch(observed: Observation) -> tuple[Step, ...]:
     return steps
 
 
+def _settle_events(observed: Observation, desired: EtcdClientConfig) -> tuple[Step, ...]:
+    """End a change of `spec.overrides` once all pods have followed it. The target must have the desired arguments."""
+    steps = served_data.settle_events(observed)
+    if not steps or not client_config.is_published(observed, desired):
+        return ()
+    if observed.binding.spec.target.manual is not None and rules.find_split_prefix(observed):
+        return ()  # The manual bindings on a shared prefix have one record.
+    containers = (readable_container(observed, pod) for pod in observed.pods)
+    return steps if all(stores_events_as_requested(observed, container) for container in containers) else ()
+
+
 def _plan_manual(observed: Observation, desired: EtcdClientConfig) -> BindingPlan | Missing:
     """Check the endpoints before the status publishes them."""
     if not client_config.is_published(observed, desired):
@@ -75,14 +87,14 @@ def _plan_manual(observed: Observation, desired: EtcdClientConfig) -> BindingPla
             return Missing.PROBE_ERRORS
         if problem := rules.find_etcd_problem(observed, observed.probe_errors, None):
             return BindingPlan(problem=problem)
-    steps = _record_switch(observed)
+    steps = _record_switch(observed) or _settle_events(observed, desired)
     return _proceed(*steps) if steps else BindingPlan()
 
 
 def _plan_workload(observed: Observation, desired: EtcdClientConfig) -> BindingPlan | Missing:
     patch = client_config.workload_patch(observed, desired)
     if patch is None:
-        steps = _record_switch(observed)
+        steps = _record_switch(observed) or _settle_events(observed, desired)
         return _proceed(*steps) if steps else BindingPlan()
     was_applied = client_config.was_applied(observed, desired) or observed.drift.applied_digest == desired.digest
     # A patch of only the annotations takes over from an earlier binding, unless this process has already sent it.
@@ -142,7 +154,7 @@ def _plan_nodes(observed: Observation, desired: EtcdClientConfig) -> BindingPlan
     if missing_consent := stray_writes.check_consent(observed):
         return BindingPlan(problem=missing_consent)
     # The first record waits for the first node, because its agent can still refuse the data.
-    if observed.served_data is not None and observed.overrides and (steps := _record_switch(observed)):
+    if observed.served_data is not None and observed.events and (steps := _record_switch(observed)):
         return _proceed(*steps)
     step = kubeadm.plan_node_step(observed, desired)
     if isinstance(step, Problem):
@@ -151,7 +163,8 @@ def _plan_nodes(observed: Observation, desired: EtcdClientConfig) -> BindingPlan
         return step
     if step is None:
         patch = kubeadm_config_patch(observed.kubeadm_config, desired, observed.identity)
-        return _proceed(*patch_kubeadm_config(observed, patch)) if patch else BindingPlan()
+        steps = patch_kubeadm_config(observed, patch) or _settle_events(observed, desired)
+        return _proceed(*steps) if steps else BindingPlan()
     if not isinstance(step, DeleteAgentSecret) and (contender := observed.drift.contenders.get(step.node)):
         return BindingPlan(problem=rules.contention_problem(observed, contender))
     return _run_node_step(step, desired) if kubeadm.is_reservation_published(observed, desired) else _proceed()

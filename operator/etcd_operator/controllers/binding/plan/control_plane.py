@@ -6,9 +6,8 @@ from etcd_operator.controllers.binding.plan.messages import MIGRATION_HINT, clus
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
-from etcd_operator.controllers.binding.state.storage_location import misplaced_resources
+from etcd_operator.controllers.binding.state.storage_location import stores_events_as_requested
 from etcd_operator.core.apiserver import arguments
-from etcd_operator.core.apiserver.overrides import container_overrides
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import Manifest
@@ -98,9 +97,9 @@ def check_unselected_nodes(observed: Observation, desired: EtcdClientConfig | No
     for pod in observed.unselected_api_servers:
         container = observed.container_of(pod) or {}
         servers, prefix = arguments.servers_and_prefix(container)
-        misplaced = misplaced_resources(observed, container_overrides(container), observed.requested_placement)
+        has_other_events = not stores_events_as_requested(observed, container)
         uses_cluster = any(client_config.is_cluster_endpoint(url, cluster) for url in arguments.split_servers(servers))
-        if servers and (misplaced or not uses_cluster or prefix != observed.binding.spec.prefix):
+        if servers and (has_other_events or not uses_cluster or prefix != observed.binding.spec.prefix):
             return Problem(
                 reason=Reason.SPLIT_BRAIN_RISK,
                 message=f"The API server on node {pod.node} is outside the nodeSelector and may use different data"

@@ -3,22 +3,16 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from etcd_operator.controllers.binding.plan import kubeadm, migration
-from etcd_operator.controllers.binding.plan.control_plane import api_server_containers, check_cluster_uid
+from etcd_operator.controllers.binding.plan import kubeadm, migration, overrides
+from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_revert_patch
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_kubeadm_config, patch_object
-from etcd_operator.controllers.binding.state.client_config import (
-    BOUND_BY,
-    ORIGINAL,
-    parse_original_flags,
-    workload_revert_patch,
-)
+from etcd_operator.controllers.binding.state.client_config import ORIGINAL, workload_revert_patch
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
-from etcd_operator.core.apiserver.overrides import EVENTS, OVERRIDES_FLAG, container_overrides, parse_overrides
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.problem import Problem, list_names
+from etcd_operator.core.problem import Problem
 
 DELETION_POLL_SECONDS = 1.0
 #: How long a terminating binding tries to delete the node agents of an aborted migration. Agents that are left behind
@@ -52,14 +46,10 @@ def retry_withdrawal(observed: Observation, problem: Problem | None) -> BindingP
 
 
 def revert_arguments(observed: Observation) -> BindingPlan:
-    """Restore the API server's original arguments, unless that would move a resource without the user's consent."""
+    """Restore the API server's original arguments, unless it has overrides that the operator does not support."""
     try:
-        if resources := _resources_that_revert_may_move(observed):
-            return abandon_revert(
-                f"That could hide the objects of {list_names(resources)}, which have an override now or in the"
-                f" original arguments. The API server keeps its arguments. Its annotation {ORIGINAL} has the original"
-                " ones."
-            )
+        if problem := overrides.check_supported(observed, None):
+            return abandon_revert(f"They are in the annotation {ORIGINAL}. {problem.message}")
         if observed.binding.spec.target.kubeadm:
             return _revert_nodes(observed)
         patch = workload_revert_patch(observed)
@@ -69,22 +59,6 @@ def revert_arguments(observed: Observation) -> BindingPlan:
         return BindingPlan()
     event = Event(type="Normal", reason="Reverted", message="Restored the original etcd arguments.")
     return BindingPlan(steps=patch_object(observed.workload, patch), events=(event,))
-
-
-def _resources_that_revert_may_move(observed: Observation) -> list[str]:
-    """Return the resources other than Events that have an override before or after the revert.
-
-    The status is not enough. It lags behind a move, and the original flags can be those of an earlier binding.
-    Raises `UnreadableArgumentsError` or ValueError.
-    """
-    resources = {resource for override in observed.binding.status.overrides for resource in override.resources}
-    annotations = (observed.workload_annotations, *(node.annotations for node in observed.nodes))
-    saved = [entry[ORIGINAL] for entry in annotations if entry.get(BOUND_BY) == observed.identity and ORIGINAL in entry]
-    for original in saved:
-        resources.update(parse_overrides(parse_original_flags(original).get(OVERRIDES_FLAG)))
-    for _, container in api_server_containers(observed) if saved else ():
-        resources.update(container_overrides(container))
-    return sorted(resources - {EVENTS})
 
 
 def abandon_revert(cause: str) -> BindingPlan:

@@ -202,13 +202,6 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
     return next((DeleteAgent(node=node.name, pod=pod) for node, pod in own_agents), None)
 
 
-def may_have_unseen_change(observed: Observation) -> bool:
-    """Return whether an agent may change, or may have changed, a manifest without the mirror pod showing it."""
-    agents = (node.agent for node in observed.nodes if node.agent)
-    is_agent_active = any(not has_finished(agent) or _has_just_finished(observed, agent) for agent in agents)
-    return is_agent_active or not observed.nodes or any(node.api_server is None for node in observed.nodes)
-
-
 def _has_just_finished(observed: Observation, pod: Pod) -> bool:
     """Return whether the agent finished so recently that the mirror pod may not show its change yet."""
     return has_finished(pod) and time_since_finish(observed, pod) < _MIRROR_POD_LAG
@@ -243,9 +236,7 @@ def build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClien
         observed_flags=node.flags,
         known_endpoints=tuple(sorted(external_servers(observed.cluster))),
         cluster_id=observed.etcd_cluster_id,
-        override_cluster_ids={
-            resource: observed.cluster_for(resource).etcd_cluster_id for resource in observed.requested_placement
-        },
+        events_cluster_id=observed.events.etcd_cluster_id if observed.events else "",
         accept_different_data=observed.binding.spec.accept_different_data,
         ready_timeout_seconds=readiness_timeout(observed).total_seconds(),
         retire_stacked_etcd=is_retirement_due(observed),

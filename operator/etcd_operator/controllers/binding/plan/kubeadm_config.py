@@ -16,8 +16,8 @@ from etcd_operator.controllers.binding.state.client_config import (
     parse_json_annotation,
 )
 from etcd_operator.core.apiserver import static_pod
-from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX
-from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
+from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX, LIST_FLAGS
+from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG, Overrides, parse_overrides
 from etcd_operator.core.apiserver.static_pod import ManifestError
 from etcd_operator.core.apiserver.task import TLS_FILES_BY_FLAG
 from etcd_operator.core.kube.names import Manifest
@@ -61,6 +61,11 @@ def overriding_flags(config_map: Manifest) -> list[str]:
     """Return the flags in apiServer.extraArgs that would take precedence over the etcd section."""
     config = _read(config_map) or {}
     return [flag for flag in ("etcd-servers", *TLS_FILES_BY_FLAG) if _argument(config, flag) is not None]
+
+
+def configured_overrides(config_map: Manifest) -> Overrides:
+    """Return the overrides that kubeadm gives to a node that it upgrades or joins."""
+    return parse_overrides(_argument(_read(config_map) or {}, OVERRIDES_FLAG))
 
 
 def _with_compaction(config: dict[str, Any], saved_settings: str, interval: str | None) -> tuple[dict[str, Any], str]:
@@ -156,12 +161,22 @@ def _patch(config_map: Manifest, after: dict[str, Any], original: str | None, id
 
 
 def _argument(config: dict[str, Any], flag: str) -> str | None:
-    arguments = (config.get("apiServer") or {}).get("extraArgs") or {}
-    if isinstance(arguments, dict):  # v1beta3
-        value = arguments.get(flag)
-    else:
-        value = next((argument.get("value") for argument in arguments if argument.get("name") == flag), None)
-    return None if value is None else str(value)
+    """Return the effective value of a flag in apiServer.extraArgs. Since v1beta4, a flag can be repeated."""
+    match config:
+        case {"apiServer": {"extraArgs": dict(arguments)}}:  # v1beta3
+            pairs = list(arguments.items())
+        case {"apiServer": {"extraArgs": list(entries)}}:
+            pairs = [(entry.get("name"), entry.get("value")) for entry in entries if isinstance(entry, dict)]
+        case _:
+            return None
+    values = [str(value) for name, value in pairs if _is_flag(name, flag) and value is not None]
+    if not values:
+        return None
+    return ",".join(values) if flag in LIST_FLAGS else values[-1]
+
+
+def _is_flag(name: object, flag: str) -> bool:
+    return str(name).replace("_", "-") == flag
 
 
 def _with_argument(config: dict[str, Any], flag: str, value: str | None) -> dict[str, Any]:
@@ -170,10 +185,10 @@ def _with_argument(config: dict[str, Any], flag: str, value: str | None) -> dict
     server = dict(config.get("apiServer") or {})
     arguments = server.get("extraArgs") or ({} if str(config.get("apiVersion", "")).endswith("v1beta3") else [])
     if isinstance(arguments, dict):
-        extra_args: Any = {name: other for name, other in arguments.items() if name != flag}
+        extra_args: Any = {name: other for name, other in arguments.items() if not _is_flag(name, flag)}
         extra_args |= {} if value is None else {flag: value}
     else:
-        extra_args = [argument for argument in arguments if argument.get("name") != flag]
+        extra_args = [argument for argument in arguments if not _is_flag(argument.get("name"), flag)]
         extra_args += [] if value is None else [{"name": flag, "value": value}]
     server["extraArgs"] = extra_args
     return {**config, "apiServer": server}

@@ -18,7 +18,7 @@ from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
 from etcd_operator.core.apiserver.etcd_checks import check_data, unreachable_problem
 from etcd_operator.core.apiserver.identity import BindingIdentity
-from etcd_operator.core.apiserver.overrides import container_overrides
+from etcd_operator.core.apiserver.overrides import container_overrides, published_events_cluster
 from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, overlaps
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
@@ -27,6 +27,8 @@ from etcd_operator.core.problem import Problem
 
 #: How long a new binding waits for the objects that it references before it becomes Degraded.
 MISSING_OBJECT_GRACE_PERIOD = timedelta(minutes=1)
+#: The limit for an entry of `status.arguments`.
+_MAX_ARGUMENT_CHARS = 4096
 
 
 def find_problem(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
@@ -37,9 +39,10 @@ def find_problem(observed: Observation, desired: EtcdClientConfig | None) -> Pro
 def is_access_refused(observed: Observation, desired: EtcdClientConfig | None) -> bool:
     """Return whether the binding may not use the EtcdCluster's present data, whichever problem the status reports."""
     # The certificate of an etcd user would disconnect the API server from an EtcdCluster that lacks that user.
-    in_use = filter(is_using_prefix, observed.requested_overrides)
-    lacks_user = observed.is_confined and any(_check_user_exists(override, None) for override in in_use)
-    return lacks_user or any(rule(observed, desired) for rule in _ACCESS_RULES)
+    events = observed.events
+    if observed.is_confined and events and is_using_prefix(events) and _check_user_exists(events, None):
+        return True
+    return any(rule(observed, desired) for rule in _ACCESS_RULES)
 
 
 def find_etcd_problem(
@@ -169,12 +172,12 @@ def _describe_conflict_remedy(observed: Observation, other: BindingSummary) -> s
 
 
 def _check_shared_layout(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    """Keep the API servers on a shared prefix from storing a resource in different EtcdClusters.
+    """Keep the API servers on a shared prefix from storing Events in different EtcdClusters.
 
     The binding that joins or changes is refused. It does not disturb those that run already.
     """
     binding, is_running = observed.binding_summary, is_using_prefix(observed)
-    if is_running and not overrides.changed_resources(observed):
+    if is_running and binding.layout == binding.published_layout:
         return None
     for other in _sharing_bindings(observed):
         has_precedence = other.has_reservation or (other.age < binding.age and not is_running)
@@ -185,12 +188,12 @@ def _check_shared_layout(observed: Observation, desired: EtcdClientConfig | None
 
 
 def find_split_prefix(observed: Observation) -> Problem | None:
-    """Report a binding on the shared prefix whose API server does not store the resources where this spec says.
+    """Report a binding on the shared prefix whose API server does not store Events where this spec says.
 
-    For a running binding, this is no precondition. It must still finish its move and follow its EtcdClusters.
+    For a running binding, this is no precondition. It must still finish its rollout and follow its EtcdClusters.
     """
     for other in _sharing_bindings(observed):
-        if other.has_reservation and other.actual_layout != observed.binding_summary.layout:
+        if other.has_reservation and other.published_layout != observed.binding_summary.layout:
             return _layout_conflict(other)
     return None
 
@@ -204,8 +207,7 @@ def _layout_conflict(other: BindingSummary) -> Problem:
     return Problem(
         reason=Reason.PREFIX_CONFLICT,
         message=f"ApiServerBinding {other.name} shares the prefix {other.prefix}, but stores resources in other"
-        " EtcdClusters. Set the same spec.clusterRef and spec.overrides in both bindings, and accept the move in"
-        " each one that reports MoveNotAccepted.",
+        " EtcdClusters. Set the same spec.clusterRef and spec.overrides in both bindings.",
     )
 
 
@@ -282,8 +284,8 @@ def is_using_prefix(observed: Observation) -> bool:
 
 
 def _is_using_override(override: Observation) -> bool:
-    """Whether the API server stores a resource in this EtcdCluster, and the binding has accepted that before."""
-    if override.is_established and holds_reservation(override):
+    """Whether the API server stores Events in this EtcdCluster, and the binding has accepted that before."""
+    if (override.is_settled or override.binding.spec.target.manual is not None) and holds_reservation(override):
         return True
     try:
         lists = [urls for _, spec in api_server_containers(override) for urls in container_overrides(spec).values()]
@@ -337,6 +339,16 @@ def _check_cluster_ready(observed: Observation, desired: EtcdClientConfig | None
         reason=Reason.CLUSTER_NOT_READY,
         message=f"Waiting for {cluster_name(observed)} to serve clients. {cluster_status_hint(observed)}",
         transient=True,
+    )
+
+
+def _check_flag_length(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+    if desired is None or all(len(argument) <= _MAX_ARGUMENT_CHARS for argument in desired.arguments):
+        return None
+    return Problem(
+        reason=Reason.INVALID_SPEC,
+        message=f"A flag with etcd's addresses would have more than {_MAX_ARGUMENT_CHARS} characters. Change"
+        " spec.endpoints, or expose the EtcdCluster at fewer addresses.",
     )
 
 
@@ -410,10 +422,6 @@ def _unreadable_host_resource(observed: Observation) -> str:
     return "EndpointSlices in namespace default" if observed.host_addresses is None and uses_host_network else ""
 
 
-def _check_moves(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-    return _check_all_endpoints(observed, observed.probe_errors or {}) or overrides.check_move_accepted(observed)
-
-
 def _check_volume_conflict(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     if observed.container is None or not client_config.has_conflicting_volume(observed):
         return None
@@ -437,13 +445,12 @@ def contention_problem(observed: Observation, contender: str) -> Problem:
 _Rule = Callable[[Observation, EtcdClientConfig | None], Problem | None]
 
 
-def _for_overrides(rule: _Rule) -> _Rule:
-    """Return a rule that applies a rule about one EtcdCluster to those in `spec.overrides`."""
+def _for_events(rule: _Rule) -> _Rule:
+    """Return a rule that applies a rule about one EtcdCluster to the one in `spec.overrides`."""
 
     def check(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
-        clusters = observed.requested_overrides
-        problems = (rule(cluster, client_config.desired_client_config(cluster)) for cluster in clusters)
-        return next(filter(None, problems), None)
+        events = observed.events
+        return rule(events, client_config.desired_client_config(events)) if events else None
 
     return check
 
@@ -457,7 +464,7 @@ _ACCESS_RULES: tuple[_Rule, ...] = (
     _check_prefix_owner,
     _check_user_exists,
 )
-#: What the binding requires of each further EtcdCluster.
+#: What the binding requires of the EtcdCluster for Events.
 _USABILITY_RULES: tuple[_Rule, ...] = (
     _check_namespace_allowed,
     *_ACCESS_RULES,
@@ -474,9 +481,9 @@ _RULES: tuple[_Rule, ...] = (
     control_plane.check_etcd_exposed,
     _check_user_exists,
     _check_cluster_ready,
-    *map(_for_overrides, _USABILITY_RULES),
+    *map(_for_events, _USABILITY_RULES),
     overrides.check_same_credentials,
-    overrides.check_flag_length,
+    _check_flag_length,
     _check_shared_layout,
     _check_target_exists,
     control_plane.check_nodes_exist,
@@ -486,7 +493,8 @@ _RULES: tuple[_Rule, ...] = (
     control_plane.check_cluster_uid,
     _check_host_cluster,
     current_etcd.check_arguments_readable,
-    overrides.check_foreign_overrides,
+    overrides.check_supported,
+    overrides.check_foreign_events,
     current_etcd.check_current_etcd_known,
     control_plane.check_split_brain,
     control_plane.check_unselected_nodes,
@@ -495,22 +503,21 @@ _RULES: tuple[_Rule, ...] = (
     # recording what it finds.
     _check_unreadable_bindings,
     _check_cluster_hibernated,
-    *map(_for_overrides, (_check_unreadable_bindings, _check_cluster_hibernated)),
+    *map(_for_events, (_check_unreadable_bindings, _check_cluster_hibernated)),
     _check_sharing_accepted,
-    # Consent is asked for only when nothing else prevents the move.
-    _check_moves,
 )
 
 
 def _check_all_endpoints(observed: Observation, probe_errors: Mapping[str, str]) -> Problem | None:
     """Apply `_check_endpoints` to each EtcdCluster. `probe_errors` has the servers of all of them."""
+    events = observed.events
+    if events is None:
+        return _check_endpoints(observed, probe_errors)
     main_errors = dict(probe_errors)
-    problems = []
-    for override in observed.requested_overrides:
-        errors = {url: main_errors.pop(url) for url in client_config.desired_servers(override) if url in main_errors}
-        if not _may_ignore_outage(observed, override):
-            problems.append(_check_endpoints(override, errors))
-    return _check_endpoints(observed, main_errors) or next(filter(None, problems), None)
+    errors = {url: main_errors.pop(url) for url in client_config.desired_servers(events) if url in main_errors}
+    if problem := _check_endpoints(observed, main_errors):
+        return problem
+    return None if _may_ignore_outage(observed, events) else _check_endpoints(events, errors)
 
 
 def _may_ignore_outage(observed: Observation, override: Observation) -> bool:
@@ -519,7 +526,8 @@ def _may_ignore_outage(observed: Observation, override: Observation) -> bool:
     kube-apiserver does not start without all its etcd clusters, so the rollout must leave a working pod running.
     """
     has_same_servers = client_config.published_servers(override) == client_config.desired_servers(override)
-    if not override.is_established or not has_same_servers or overrides.changed_resources(observed):
+    is_published = published_events_cluster(observed.raw) == override.cluster_name
+    if not (override.is_settled and is_published and has_same_servers):
         return False
     workload = observed.workload
     if workload is None or other_location(observed, workload.template) is not None:

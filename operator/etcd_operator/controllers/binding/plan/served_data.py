@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from etcd_operator.controllers.binding.plan import overrides
-from etcd_operator.controllers.binding.plan.kubeadm import may_have_unseen_change, uses_cluster
+from etcd_operator.controllers.binding.plan.kubeadm import uses_cluster
 from etcd_operator.controllers.binding.plan.messages import cluster_name
-from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, uses_other_etcd
+from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, published_servers, uses_other_etcd
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix
 from etcd_operator.core.apiserver.reasons import Reason
@@ -62,16 +62,32 @@ def update_records(observed: Observation, *, is_switching: bool = False) -> tupl
     record = _record_to_write(observed, is_switching=is_switching)
     steps = _write_record(observed, record)
     observed = replace(observed, data_record=record or observed.data_record)
-    updated = []
-    for override in observed.overrides:
-        if not overrides.is_released(observed, override):
-            record = _record_to_write(override, is_switching=is_switching and bool(override.resources))
+    remaining = {}
+    for events in observed.events_clusters:
+        is_requested = events is observed.events
+        if is_requested or events.cluster_name in _events_clusters_in_use(observed):
+            record = _record_to_write(events, is_switching=is_switching and is_requested)
             steps += _write_record(observed, record)
-            updated.append(replace(override, data_record=record or override.data_record))
-        elif live := override.record_config_map:
+            remaining[events.cluster_name] = replace(events, data_record=record or events.data_record)
+        elif live := events.record_config_map:
             # The record would keep a recreated EtcdCluster from starting.
             steps += (Delete(kind="ConfigMap", name=live.name, namespace=live.namespace, uid=live.uid),)
-    return steps, replace(observed, overrides=tuple(updated))
+    requested = remaining.pop(observed.events.cluster_name) if observed.events else None
+    return steps, replace(observed, events=requested, former_events=tuple(remaining.values()))
+
+
+def settle_events(observed: Observation) -> tuple[Step, ...]:
+    """Record that the API server stores Events only where the spec says, which releases the former EtcdClusters."""
+    if observed.data_record is None:
+        return ()
+    name = observed.events.cluster_name if observed.events else None
+    record = replace(
+        observed.data_record, events_clusters=frozenset([name] if name else []), settled_events_cluster=name
+    )
+    if record == observed.data_record:
+        return ()
+    deletions, _ = update_records(replace(observed, data_record=record))
+    return (*deletions, *_write_record(observed, record))
 
 
 def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData | None:
@@ -84,66 +100,25 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         return None
     if observed.served_data is None and not is_switching and not _is_configured_for_cluster(observed):
         return None
-    if not is_switching and overrides.split_resources(observed):
-        return None
+    events_clusters = _events_clusters_in_use(observed)
+    if is_switching and observed.events:
+        events_clusters |= {observed.events.cluster_name}
     current = ServedData(
         api_server=ApiServer.of(observed.raw),
         cluster_id=cluster.status.bootstrap.cluster_id,
         former_cluster_ids=former_cluster_ids(cluster.status.restore_history or ()),
         stale_pods=_find_stale_pods(observed),
-        overrides=overrides.current_placement(observed),
-        moving_resources=overrides.unfinished_moves(observed),
-        move_count=_present_move_count(observed),
+        events_clusters=events_clusters,
+        settled_events_cluster=observed.served_data.settled_events_cluster if observed.served_data else None,
     )
-    current = _with_moves(observed, current, is_switching=is_switching)
     return None if current == observed.data_record else current
 
 
-def _present_move_count(observed: Observation) -> int:
-    if observed.served_data is not None and observed.data_record is None:
-        return _next_move_count(observed)  # The record was deleted, and the status has no count.
-    return observed.placement_record.move_count if observed.placement_record else 0
-
-
-def _next_move_count(observed: Observation) -> int:
-    records = (*observed.prefix_records, observed.data_record)
-    return 1 + max((record.move_count for record in records if record), default=0)
-
-
-def _with_moves(observed: Observation, record: ServedData, *, is_switching: bool) -> ServedData:
-    """Plan the requested moves before a switch, and change the place of each resource whose move has started.
-
-    Until a move starts, it needs valid consent, and the user can undo it. A resource without objects needs neither.
-    """
-    planned = dict(observed.served_data.planned_moves) if observed.served_data else {}
-    if is_switching:
-        planned |= {name: observed.cluster_for(name).cluster_name for name in overrides.changed_resources(observed)}
-    started = {
-        resource: cluster
-        for resource, cluster in planned.items()
-        if resource in observed.empty_resources or overrides.has_move_started(observed, resource, cluster)
-    }
-    placement = {**record.overrides, **started}
-    return replace(
-        record,
-        overrides={resource: cluster for resource, cluster in placement.items() if cluster != observed.cluster_name},
-        moving_resources=record.moving_resources.union(started),
-        move_count=_next_move_count(observed) if started else record.move_count,
-        planned_moves={
-            resource: cluster
-            for resource, cluster in planned.items()
-            if resource not in started and _may_move_start(observed, resource, cluster)
-        },
-    )
-
-
-def _may_move_start(observed: Observation, resource: str, destination: str) -> bool:
-    target = observed.binding.spec.target
-    if target.kubeadm is not None and may_have_unseen_change(observed):
-        return True
-    # The manual bindings on a shared prefix have one record, and the consent can be on another one of them.
-    is_accepted = target.manual is not None or overrides.check_move_accepted(observed) is None
-    return is_accepted and observed.cluster_for(resource).cluster_name == destination
+def _events_clusters_in_use(observed: Observation) -> frozenset[str]:
+    """Name the EtcdClusters in which an instance may store Events. The first kubeadm node changes before the record."""
+    if observed.served_data is not None:
+        return observed.served_data.events_clusters
+    return frozenset(events.cluster_name for events in observed.events_clusters if published_servers(events))
 
 
 def _write_record(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
@@ -153,7 +128,7 @@ def _write_record(observed: Observation, record: ServedData | None) -> tuple[Ste
 
 def mark_tenants(observed: Observation) -> tuple[Step, ...]:
     """Create the missing tenant markers of all EtcdClusters."""
-    records = (cluster.data_record for cluster in (observed, *observed.overrides))
+    records = (cluster.data_record for cluster in (observed, *observed.events_clusters))
     return tuple(step for record in records for step in _mark_tenant(observed, record))
 
 
@@ -183,6 +158,8 @@ def restart_patch(observed: Observation) -> Manifest | None:
     if workload is None or not any(map(observed.is_stale, observed.pods)):
         return None
     if observed.cluster is None or has_other_data(observed) or not _is_configured_for_cluster(observed):
+        return None
+    if overrides.check_supported(observed, None):
         return None
     records = (cluster.data_record for cluster in observed.requested_clusters)
     cluster_ids = ",".join(record.cluster_id for record in records if record)

@@ -115,10 +115,9 @@ def check_consent(observed: Observation) -> Problem | None:
 
 def describe_incident(observed: Observation, incident: StrayWrites) -> str:
     verb = "may have run" if incident.locations == (UNKNOWN_LOCATION,) else "ran"
-    lacking = "the binding's EtcdClusters lack" if observed.overrides else f"{cluster_name(observed)} lacks"
     return (
         f"The API server {verb} on {' and '.join(incident.locations)} ({incident.source}), and may have accepted writes"
-        f" that {lacking}. Correct what changed its arguments, and save those writes. Then"
+        f" that {cluster_name(observed)} lacks. Correct what changed its arguments, and save those writes. Then"
         f" annotate this binding with {ACKNOWLEDGE_STRAY_WRITES}={incident.id}."
     )
 

@@ -7,18 +7,18 @@ import hashlib
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.state.observation import Observation, published_flags
 from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.identity import BindingIdentity
-from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG, format_overrides
+from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG, format_events_override
 from etcd_operator.core.apiserver.task import PKI_FOLDER, tls_identity
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.kube.compare import is_satisfied
-from etcd_operator.core.kube.names import CLIENT_OF, GROUP, OVERRIDE_CLIENT_PREFIX, Manifest, Names
+from etcd_operator.core.kube.names import CLIENT_OF, EVENTS_CLIENT_OF, GROUP, Manifest, Names
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.pki.inspection import ca_bundle_digest
 
@@ -55,7 +55,7 @@ class EtcdClientConfig:
         ca_digest: Digest of ca.crt, or "" without TLS.
         client_of: Value of the pod label that the EtcdCluster's NetworkPolicies admit. None if the API server does not
             run in the EtcdCluster's namespace.
-        override_servers: The URLs of each EtcdCluster in `spec.overrides`, by name.
+        events_servers: The URLs of the EtcdCluster in `spec.overrides`.
     """
 
     servers: tuple[str, ...]
@@ -63,7 +63,7 @@ class EtcdClientConfig:
     secret: str | None
     ca_digest: str
     client_of: str | None = None
-    override_servers: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    events_servers: tuple[str, ...] = ()
 
     @property
     def digest(self) -> str:
@@ -87,34 +87,34 @@ def desired_client_config(observed: Observation) -> EtcdClientConfig | None:
         return None
     is_kubeadm = observed.binding.spec.target.kubeadm is not None
     tls_dir = PKI_FOLDER if is_kubeadm else TLS_MOUNT_PATH
-    override_servers = {override.cluster_name: desired_servers(override) for override in observed.requested_overrides}
+    events_servers = desired_servers(observed.events) if observed.events else ()
     return EtcdClientConfig(
         servers=servers,
         flags={
             "etcd-servers": ",".join(servers),
             **{flag: f"{tls_dir}/{file}" if encrypted else None for flag, file in _FILES.items()},
             "etcd-prefix": observed.binding.spec.prefix,
-            OVERRIDES_FLAG: _overrides_flag(observed, override_servers),
+            OVERRIDES_FLAG: _overrides_flag(observed, events_servers),
             **({COMPACTION_FLAG: "0"} if observed.is_confined else {}),
         },
         secret=secret_name(observed) if encrypted and not is_kubeadm else None,
         ca_digest=ca_bundle_digest(observed.client_secret_data["ca.crt"]) if encrypted else "",
         client_of=None if is_kubeadm or is_cross_namespace(observed) else observed.binding.spec.cluster_ref.name,
-        override_servers=override_servers,
+        events_servers=events_servers,
     )
 
 
-def _overrides_flag(observed: Observation, servers: Mapping[str, tuple[str, ...]]) -> str | None:
-    """Keep the published value while an EtcdCluster has no addresses. The certificate must still be renewed then."""
-    if not all(servers.values()):
-        return published_flags(observed.binding.status.arguments).get(OVERRIDES_FLAG)
-    return format_overrides({resource: servers[name] for resource, name in observed.requested_placement.items()})
+def _overrides_flag(observed: Observation, servers: tuple[str, ...]) -> str | None:
+    """Keep the published value while the EtcdCluster has no addresses. The certificate must still be renewed then."""
+    if servers:
+        return format_events_override(servers)
+    return published_flags(observed.binding.status.arguments).get(OVERRIDES_FLAG) if observed.events else None
 
 
 def is_published(observed: Observation, desired: EtcdClientConfig) -> bool:
     """Return whether the status has the arguments, and so reserves the prefix in every EtcdCluster."""
-    published = {override.cluster_name: published_servers(override) for override in observed.requested_overrides}
-    return observed.binding.status.arguments == desired.arguments and published == desired.override_servers
+    published = published_servers(observed.events) if observed.events else ()
+    return observed.binding.status.arguments == desired.arguments and published == desired.events_servers
 
 
 def secret_name(observed: Observation) -> str:
@@ -247,10 +247,10 @@ def workload_patch(observed: Observation, desired: EtcdClientConfig) -> Manifest
 def _label_changes(observed: Observation, desired: EtcdClientConfig) -> dict[str, str | None]:
     """Return the changes of the pod labels that the NetworkPolicies of the EtcdClusters admit. None removes one."""
     current = _template(observed).labels
-    labels: dict[str, str | None] = {key: None for key in current if key.startswith(OVERRIDE_CLIENT_PREFIX)}
+    labels: dict[str, str | None] = {EVENTS_CLIENT_OF: None}
     if desired.client_of:
         labels[CLIENT_OF] = desired.client_of
-        labels |= {OVERRIDE_CLIENT_PREFIX + name: "true" for name in desired.override_servers}
+        labels[EVENTS_CLIENT_OF] = observed.events.cluster_name if observed.events else None
     return {key: value for key, value in labels.items() if current.get(key) != value}
 
 

@@ -10,12 +10,11 @@ from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.overrides import (
     as_binding_of,
     clusters_of_binding,
-    reported_overrides,
-    requested_overrides,
+    published_events_cluster,
+    requested_events_cluster,
 )
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
-from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
@@ -32,8 +31,8 @@ class BindingSummary:
         has_reservation: Whether it has reserved the prefix by publishing `status.arguments`.
         is_running: Whether its API server was seen using the EtcdCluster. A manual target is assumed to do so.
         shares_prefix: Its `spec.sharePrefix`.
-        layout: The name of its main EtcdCluster, and that of each override by resource.
-        actual_layout: Like `layout`, but from the status. The two differ while a move has not run.
+        layout: The name of its main EtcdCluster, and that of the one for Events.
+        published_layout: Like `layout`, but from `status.arguments`.
     """
 
     namespace: str
@@ -45,8 +44,8 @@ class BindingSummary:
     has_reservation: bool
     is_running: bool
     shares_prefix: bool
-    layout: tuple[str, Mapping[str, str]]
-    actual_layout: tuple[str, Mapping[str, str]]
+    layout: tuple[str, str | None]
+    published_layout: tuple[str, str | None]
 
     @classmethod
     def from_manifest(cls, raw: Manifest, cluster: tuple[str, str] | None = None) -> "BindingSummary":
@@ -54,8 +53,8 @@ class BindingSummary:
 
         If the binding uses `cluster` through an override, the result describes that use.
         """
-        layout = cluster_of_binding(raw)[1], requested_overrides(raw)
-        actual_layout = cluster_of_binding(raw)[1], reported_overrides(raw)
+        layout = cluster_of_binding(raw)[1], requested_events_cluster(raw)
+        published_layout = cluster_of_binding(raw)[1], published_events_cluster(raw)
         if cluster is not None and cluster in clusters_of_binding(raw):
             raw = as_binding_of(raw, cluster[1])
         metadata, spec = raw["metadata"], raw.get("spec") or {}
@@ -72,7 +71,7 @@ class BindingSummary:
             is_running="manual" in target or any(entry.get("verified") for entry in status.get("instances") or ()),
             shares_prefix=bool(spec.get("sharePrefix")),
             layout=layout,
-            actual_layout=actual_layout,
+            published_layout=published_layout,
         )
 
     def may_share_with(self, other: "BindingSummary") -> bool:
@@ -206,7 +205,7 @@ class RecentDrift:
 class Observation:
     """The Kubernetes objects that one reconcile read. Fields that were not read are None or empty.
 
-    Each EtcdCluster of an override has its own `Observation`, whose `binding` and `raw` refer to that cluster (see
+    An EtcdCluster for Events has its own `Observation`, whose `binding` and `raw` refer to that cluster (see
     `core.apiserver.overrides`). A rule about one EtcdCluster therefore applies to all of them.
     """
 
@@ -224,8 +223,6 @@ class Observation:
     data_record: ServedData | None = None
     #: That ConfigMap, which also has the record of stray writes.
     record_config_map: KubeObject | None = None
-    #: The records of all API servers in the namespace that used this prefix. Not read in steady state.
-    prefix_records: tuple[ServedData, ...] = ()
     #: Other bindings that reference the same EtcdCluster or workload, and that their own EtcdCluster allows.
     other_bindings: tuple[BindingSummary, ...] = ()
     #: The namespaces that the EtcdCluster allows, but whose bindings could not be read into `other_bindings`.
@@ -250,14 +247,14 @@ class Observation:
     probe_errors: Mapping[str, str] | None = None
     #: The comparison of the current and the desired etcd. Read only when a plan asks for it.
     comparison: Comparison | None = None
-    #: The other EtcdClusters that the spec names, or that the API server may still use.
-    overrides: tuple["Observation", ...] = ()
-    #: For one of `overrides`, the resources that the spec stores there. None for the main cluster.
-    resources: tuple[str, ...] | None = None
-    #: For one of `overrides`, whether all instances have been moved there for at least one resource.
-    is_established: bool = False
-    #: The requested resources of a new API server that are known to have no keys in the main cluster.
-    empty_resources: frozenset[str] = frozenset()
+    #: The EtcdCluster in `spec.overrides`.
+    events: "Observation | None" = None
+    #: The previous one, while an instance may use it. There are several if the spec changed again during the rollout.
+    former_events: tuple["Observation", ...] = ()
+    #: Whether this is the `events` or one of the `former_events` of another observation.
+    is_override: bool = False
+    #: For such a cluster, whether it is the `ServedData.settled_events_cluster`.
+    is_settled: bool = False
 
     @property
     def cluster_name(self) -> str:
@@ -270,27 +267,14 @@ class Observation:
         return bootstrap.cluster_id if bootstrap else ""
 
     @property
-    def is_override(self) -> bool:
-        return self.resources is not None
-
-    @property
-    def requested_overrides(self) -> tuple["Observation", ...]:
-        """Those of `overrides` that the spec names."""
-        return tuple(override for override in self.overrides if override.resources)
+    def events_clusters(self) -> tuple["Observation", ...]:
+        """`events`, if any, and then `former_events`."""
+        return (self.events, *self.former_events) if self.events else self.former_events
 
     @property
     def requested_clusters(self) -> tuple["Observation", ...]:
-        """The main cluster, and then `requested_overrides`."""
-        return (self, *self.requested_overrides)
-
-    @property
-    def requested_placement(self) -> dict[str, str]:
-        """The name of the EtcdCluster for each resource in the spec."""
-        return {resource: override.cluster_name for override in self.overrides for resource in override.resources or ()}
-
-    def cluster_for(self, resource: str) -> "Observation":
-        """Return the cluster in which the spec stores a resource."""
-        return next((override for override in self.overrides if resource in (override.resources or ())), self)
+        """The main cluster, and then `events`, if any."""
+        return (self, self.events) if self.events else (self,)
 
     @property
     def control_plane_time(self) -> datetime:
@@ -306,16 +290,6 @@ class Observation:
     def served_data(self) -> ServedData | None:
         """The data that the API server uses in the EtcdCluster. None before its first switch."""
         return self.data_record or ServedData.from_status(self.raw)
-
-    @property
-    def placement_record(self) -> ServedData | None:
-        """The record with the latest move on this prefix. Until the binding is in use, it can be another one's."""
-        if self.served_data is not None and self.binding.status.arguments:
-            return self.served_data
-        lineage = cluster_lineage(self.cluster.status) if self.cluster else frozenset[str]()
-        own = [self.served_data] if self.served_data else []
-        related = [record for record in self.prefix_records if record.is_ancestor_of(lineage)]
-        return max((*own, *related), key=lambda record: (record.move_count, len(record.planned_moves)), default=None)
 
     def is_stale(self, pod: Pod) -> bool:
         """Return whether the pod ran before the user accepted other data, and so still caches the old objects."""

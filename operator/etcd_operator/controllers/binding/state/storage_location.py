@@ -1,13 +1,13 @@
 """Determines from its arguments where a pod or pod template stores its objects."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from etcd_operator.controllers.binding.state.client_config import is_cluster_endpoint, published_servers
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
-from etcd_operator.core.apiserver.overrides import EVENTS, OVERRIDES_FLAG, container_overrides
+from etcd_operator.core.apiserver.overrides import EVENTS, container_overrides, unsupported_resources
 from etcd_operator.core.apiserver.program import check_direct_start
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
@@ -42,48 +42,23 @@ def other_location(observed: Observation, pod: Pod) -> str | None:
     if not urls:
         return None
     if (was_verified or is_own_etcd(observed, urls)) and prefix == observed.binding.spec.prefix:
-        return _other_override_location(observed, pod, container)
+        return _other_override_location(container)
     return f"prefix {prefix} of {servers}"[:_MAX_LOCATION_CHARS]
 
 
-def _other_override_location(observed: Observation, pod: Pod, container: Manifest) -> str | None:
-    """Describe where the pod stores a resource that the record places elsewhere. Events are not worth an incident."""
-    served, flags = observed.served_data, arguments.flags(container)
-    was_verified = any(
-        instance.verified
-        and (instance.name, instance.etcd_servers_overrides) == (pod.metadata.get("name"), flags.get(OVERRIDES_FLAG))
-        for instance in observed.binding.status.instances
-    )
-    if served is None or was_verified:
-        return None
-    actual = container_overrides(container)
-    without_addresses = {override.cluster_name for override in observed.overrides if not override.has_cluster_addresses}
-    undecided = {resource for resource in actual if served.overrides.get(resource) in without_addresses}
-    moving = {*served.moving_resources, *served.planned_moves}
-    misplaced = misplaced_resources(observed, actual, served.overrides) - undecided - moving - {EVENTS}
-    if not misplaced:
-        return None
-    resource = min(misplaced)
-    servers = ",".join(actual.get(resource, ())) or flags["etcd-servers"]
-    return f"{servers} for {resource}"[:_MAX_LOCATION_CHARS]
+def _other_override_location(container: Manifest) -> str | None:
+    """Describe the etcd of an unsupported override. Events are not worth an incident."""
+    overrides = container_overrides(container)
+    locations = (f"{','.join(overrides[resource])} for {resource}" for resource in unsupported_resources(overrides))
+    return " and ".join(locations)[:_MAX_LOCATION_CHARS] or None
 
 
-def misplaced_resources(
-    observed: Observation, actual: Mapping[str, Sequence[str]], placement: Mapping[str, str]
-) -> frozenset[str]:
-    """Return the resources that an API server does not store where `placement` says.
-
-    Args:
-        actual: The URLs of each resource in its --etcd-servers-overrides.
-        placement: The name of the EtcdCluster for each resource that does not belong in the main one.
-    """
-    placed = {
-        resource
-        for resource, urls in actual.items()
-        for override in observed.overrides
-        if override.cluster_name == placement.get(resource) and is_own_etcd(override, urls)
-    }
-    return frozenset({*actual, *placement} - placed)
+def stores_events_as_requested(observed: Observation, container: Manifest | None) -> bool:
+    """Return whether a `readable_container` is known to store Events where the spec says."""
+    if container is None:
+        return False
+    urls = container_overrides(container).get(EVENTS, ())
+    return is_own_etcd(observed.events, urls) if observed.events else not urls
 
 
 def is_own_etcd(observed: Observation, urls: Sequence[str]) -> bool:

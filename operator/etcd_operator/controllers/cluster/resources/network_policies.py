@@ -15,9 +15,9 @@ from etcd_operator.core.kube.names import (
     CLIENT_OF,
     CLIENT_PORT,
     CLUSTER_LABEL,
+    EVENTS_CLIENT_OF,
     HTTP_PORT,
     METRICS_PORT,
-    OVERRIDE_CLIENT_PREFIX,
     PEER_PORT,
     PURPOSE_LABEL,
     Manifest,
@@ -122,7 +122,7 @@ def _client_rule(applied: AppliedCluster) -> Manifest:
     """Allow `spec.access.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
     access = applied.spec.access
     name = applied.names.name
-    labeled_clients = [pods({CLIENT_OF: name}), pods({OVERRIDE_CLIENT_PREFIX + name: "true"})]
+    labeled_clients = [pods({CLIENT_OF: name}), pods({EVENTS_CLIENT_OF: name})]
     binding_namespaces = map(namespace, sorted(access.binding_namespaces))
     peers = [*user_peers(access.from_), *labeled_clients, *binding_namespaces] if access.from_ else []
     return allow_from(peers, CLIENT_PORT, HTTP_PORT)

@@ -16,7 +16,7 @@ from support.proxies import proxied
 PROMETHEUS = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
 LABELED_CLIENTS = [
     {"podSelector": {"matchLabels": {"externaletcd.io/client-of": "a"}}},
-    {"podSelector": {"matchLabels": {"client-of.externaletcd.io/a": "true"}}},
+    {"podSelector": {"matchLabels": {"externaletcd.io/events-client-of": "a"}}},
 ]
 NETWORK = {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}
 OPERATOR = {
