@@ -83,7 +83,7 @@ spec:
                   message: may be Retire only with spec.target.kubeadm
                   rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
                 - fieldPath: .overrides
-                  message: 'must name other EtcdClusters than spec.clusterRef: remove the entry to store its resource
+                  message: 'must name another EtcdCluster than spec.clusterRef: remove the entry to store Events
                     there'
                   rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
               properties:
@@ -137,14 +137,12 @@ spec:
                   default: false
                 overrides:
                   description: |-
-                    Resources to store in other EtcdClusters (--etcd-servers-overrides), under the same prefix.
+                    A second EtcdCluster for Events (--etcd-servers-overrides), under the same prefix.
 
-                    All EtcdClusters of a binding need the same provided client CA or issuer, and the same spec.accessControl.enabled. Existing objects are not copied. Except for events, a change therefore waits for your consent; see status.moveID.
+                    Both EtcdClusters need the same provided client CA or issuer, and the same spec.accessControl.enabled. Existing Events are not copied.
                   type: array
-                  maxItems: 8
-                  x-kubernetes-list-map-keys:
-                    - resource
-                  x-kubernetes-list-type: map
+                  maxItems: 1
+                  x-kubernetes-list-type: atomic
                   items:
                     description: A resource that the API server stores in another EtcdCluster.
                     type: object
@@ -153,28 +151,10 @@ spec:
                       - clusterRef
                     properties:
                       resource:
-                        description: A built-in resource. The value events also covers events.k8s.io.
+                        description: Only events is supported. It also covers events.k8s.io.
                         type: string
                         enum:
                           - events
-                          - leases.coordination.k8s.io
-                          - pods
-                          - nodes
-                          - configmaps
-                          - secrets
-                          - serviceaccounts
-                          - persistentvolumes
-                          - persistentvolumeclaims
-                          - endpoints
-                          - endpointslices.discovery.k8s.io
-                          - deployments.apps
-                          - replicasets.apps
-                          - statefulsets.apps
-                          - daemonsets.apps
-                          - controllerrevisions.apps
-                          - jobs.batch
-                          - cronjobs.batch
-                          - certificatesigningrequests.certificates.k8s.io
                       clusterRef:
                         description: EtcdCluster for the resource, in the same namespace as the one in spec.clusterRef.
                         type: object
@@ -459,14 +439,14 @@ spec:
                     type: string
                     maxLength: 4096
                 overrides:
-                  description: The EtcdClusters that the API server uses in addition to the one in spec.clusterRef.
+                  description: The EtcdCluster for Events, and any previous one until all instances have left it.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-map-keys:
                     - name
                   x-kubernetes-list-type: map
                   items:
-                    description: An EtcdCluster that the API server uses for some resources.
+                    description: An EtcdCluster that the API server uses for Events.
                     type: object
                     required:
                       - name
@@ -475,15 +455,6 @@ spec:
                         description: Name of the EtcdCluster.
                         type: string
                         maxLength: 512
-                      resources:
-                        description: The resources that are stored there. Empty while the last instances stop using
-                          the EtcdCluster.
-                        type: array
-                        maxItems: 8
-                        x-kubernetes-list-type: atomic
-                        items:
-                          type: string
-                          maxLength: 512
                       servers:
                         description: The addresses of the EtcdCluster in --etcd-servers-overrides.
                         type: array
@@ -493,15 +464,9 @@ spec:
                           type: string
                           maxLength: 512
                       etcdClusterID:
-                        description: ID of the etcd cluster that has these resources, like status.etcdClusterID.
+                        description: ID of the etcd cluster that has the Events, like status.etcdClusterID.
                         type: string
                         maxLength: 512
-                moveID:
-                  description: Present while a change of spec.overrides would hide existing objects. To accept that,
-                    set the annotation externaletcd.io/accept-data on the binding to this value. It changes after
-                    an edit of the spec or another problem.
-                  type: string
-                  maxLength: 512
                 instances:
                   description: Status of each kube-apiserver pod.
                   type: array

@@ -266,13 +266,11 @@ spec:
                 - Members
                 type: string
               overrides:
-                description: 'Resources to store in other EtcdClusters (--etcd-servers-overrides), under the same
-                  prefix.
+                description: 'A second EtcdCluster for Events (--etcd-servers-overrides), under the same prefix.
 
 
-                  All EtcdClusters of a binding need the same provided client CA or issuer, and the same spec.accessControl.enabled.
-                  Existing objects are not copied. Except for events, a change therefore waits for your consent;
-                  see status.moveID.'
+                  Both EtcdClusters need the same provided client CA or issuer, and the same spec.accessControl.enabled.
+                  Existing Events are not copied.'
                 items:
                   description: A resource that the API server stores in another EtcdCluster.
                   properties:
@@ -288,37 +286,17 @@ spec:
                       - name
                       type: object
                     resource:
-                      description: A built-in resource. The value events also covers events.k8s.io.
+                      description: Only events is supported. It also covers events.k8s.io.
                       enum:
                       - events
-                      - leases.coordination.k8s.io
-                      - pods
-                      - nodes
-                      - configmaps
-                      - secrets
-                      - serviceaccounts
-                      - persistentvolumes
-                      - persistentvolumeclaims
-                      - endpoints
-                      - endpointslices.discovery.k8s.io
-                      - deployments.apps
-                      - replicasets.apps
-                      - statefulsets.apps
-                      - daemonsets.apps
-                      - controllerrevisions.apps
-                      - jobs.batch
-                      - cronjobs.batch
-                      - certificatesigningrequests.certificates.k8s.io
                       type: string
                   required:
                   - resource
                   - clusterRef
                   type: object
-                maxItems: 8
+                maxItems: 1
                 type: array
-                x-kubernetes-list-map-keys:
-                - resource
-                x-kubernetes-list-type: map
+                x-kubernetes-list-type: atomic
               prefix:
                 default: /registry
                 description: 'Key prefix (--etcd-prefix). API servers with different prefixes can share an etcd
@@ -460,8 +438,7 @@ spec:
               message: may be Retire only with spec.target.kubeadm
               rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
             - fieldPath: .overrides
-              message: 'must name other EtcdClusters than spec.clusterRef: remove the entry to store its resource
-                there'
+              message: 'must name another EtcdCluster than spec.clusterRef: remove the entry to store Events there'
               rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
           status:
             description: Observed state of the binding.
@@ -644,37 +621,22 @@ spec:
                       over.
                     type: boolean
                 type: object
-              moveID:
-                description: Present while a change of spec.overrides would hide existing objects. To accept that,
-                  set the annotation externaletcd.io/accept-data on the binding to this value. It changes after
-                  an edit of the spec or another problem.
-                maxLength: 512
-                type: string
               observedGeneration:
                 description: The metadata.generation that this status is based on.
                 type: integer
               overrides:
-                description: The EtcdClusters that the API server uses in addition to the one in spec.clusterRef.
+                description: The EtcdCluster for Events, and any previous one until all instances have left it.
                 items:
-                  description: An EtcdCluster that the API server uses for some resources.
+                  description: An EtcdCluster that the API server uses for Events.
                   properties:
                     etcdClusterID:
-                      description: ID of the etcd cluster that has these resources, like status.etcdClusterID.
+                      description: ID of the etcd cluster that has the Events, like status.etcdClusterID.
                       maxLength: 512
                       type: string
                     name:
                       description: Name of the EtcdCluster.
                       maxLength: 512
                       type: string
-                    resources:
-                      description: The resources that are stored there. Empty while the last instances stop using
-                        the EtcdCluster.
-                      items:
-                        maxLength: 512
-                        type: string
-                      maxItems: 8
-                      type: array
-                      x-kubernetes-list-type: atomic
                     servers:
                       description: The addresses of the EtcdCluster in --etcd-servers-overrides.
                       items:
