@@ -8,35 +8,17 @@ import pytest
 
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
+from etcd_operator.controllers.cluster.state.members import Maintenance
 from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import (
-    answer,
-    down,
-    edited,
-    make_applied,
-    make_state,
-    observation,
-    with_answer,
-    with_pod,
-    with_spec,
-)
+from support import given
+from support.builders import NOW, answer, down, edited, make_applied, make_state, observation, with_answer, with_spec
+from support.guards import Change, state_with
 from unit.controllers.cluster.operations.test_rollout import led_by, simulate_restart, sync_objects, with_changed_option
 
 
 def cause(observed: Observation, action: Action) -> OperationName | Need | None:
     blocker = find_blocker(make_state(observed), action)
     return blocker.cause if blocker else None
-
-
-def lagging() -> Observation:
-    observed = with_answer(
-        observation(), "a-0", answer(make_applied(), "a-0", raft_index=5000, raft_applied_index=5000)
-    )
-    return with_answer(observed, "a-1", answer(make_applied(), "a-1", raft_index=5000, raft_applied_index=5000))
-
-
-def unready() -> Observation:
-    return with_pod(observation(), "a-2", ready=False)
 
 
 def test_operations_cannot_wait_for_each_other_in_a_cycle() -> None:
@@ -63,27 +45,62 @@ def test_needs_do_not_apply_to_the_exempt_member() -> None:
     assert find_blocker(state, Action.RESTART_MEMBER, exempt=[first]) is not None
 
 
-@pytest.mark.parametrize(
-    "action",
-    [
-        Action.RESTART_MEMBER,
-        Action.DEFRAGMENT,
-        Action.REPLACE_VOLUME,
-        Action.ROTATE_CA,
-        Action.ENABLE_DOWNGRADE,
-        Action.HIBERNATE,
-    ],
-)
-def test_action_waits_for_a_lagging_member(action: Action) -> None:
-    assert cause(lagging(), action) is Need.CAUGHT_UP
+STOPS_A_MEMBER = {
+    Action.RESTART_MEMBER,
+    Action.RESTART_MEMBER_BEFORE_SCALE_UP,
+    Action.ROTATE_CA,
+    Action.ENABLE_DOWNGRADE,
+    Action.REPLACE_VOLUME,
+    Action.REPLACE_FAULTY_VOLUME,
+    Action.DEFRAGMENT,
+}
+HIBERNATES = {Action.HIBERNATE, Action.FORCE_HIBERNATION}
+FREES_SPACE = {Action.DEFRAGMENT, Action.RESOLVE_NOSPACE, Action.DELETE_OLD_DATA}
+HEALS = {Action.MOVE_LEADER, Action.HEAL_MEMBER}
+FOLLOWS_RESTART = HIBERNATES | {Action.ROTATE_CA, Action.ENABLE_DOWNGRADE, Action.REPLACE_VOLUME, Action.DEFRAGMENT}
+WAITING_FOR_OPERATION = {
+    OperationName.BOOTSTRAP: HIBERNATES | FREES_SPACE,
+    OperationName.RESTORE: HIBERNATES | FREES_SPACE | {Action.DOWNGRADE_MEMBER, Action.ENABLE_DOWNGRADE},
+    OperationName.RECOVERY: HIBERNATES | FREES_SPACE,
+    OperationName.VOLUME_CHANGE: HIBERNATES | {Action.DEFRAGMENT},
+    OperationName.MEMBERSHIP_CHANGE: FOLLOWS_RESTART | {Action.RESTART_MEMBER, Action.DELETE_OLD_DATA},
+    OperationName.CA_ROTATION: HIBERNATES,
+    OperationName.DOWNGRADE: HIBERNATES | {Action.DEFRAGMENT},
+    OperationName.RESTART: FOLLOWS_RESTART,
+    OperationName.DEFRAGMENTATION: {Action.HIBERNATE},
+    OperationName.HIBERNATION: {Action.HEAL_MEMBER},
+}
+WAITING_FOR_NEED = {
+    Need.NOT_PAUSED: (given.spec(paused=True), FREES_SPACE | HEALS),
+    Need.RUNNING: (given.HIBERNATED, {Action.DEFRAGMENT, Action.RESOLVE_NOSPACE}),
+    Need.NO_CORRUPTION: (given.CORRUPT, STOPS_A_MEMBER | FREES_SPACE | HEALS),
+    Need.NO_FENCE: (given.FENCED, STOPS_A_MEMBER | FREES_SPACE | {Action.MOVE_LEADER}),
+    Need.NO_MAINTENANCE: (
+        given.member("a-2", maintenance=Maintenance(started_at=NOW, message="Busy.")),
+        {Action.FORCE_HIBERNATION},
+    ),
+    Need.NO_OUTDATED_MEMBER: (given.cluster(with_changed_option), {Action.RESOLVE_NOSPACE}),
+    Need.HEALTHY: (given.silent("a-2"), STOPS_A_MEMBER | FREES_SPACE | {Action.HIBERNATE}),
+    Need.CAUGHT_UP: (given.lagging("a-2"), STOPS_A_MEMBER | {Action.RESOLVE_NOSPACE, Action.HIBERNATE}),
+    Need.READY: (given.unready("a-2"), STOPS_A_MEMBER | {Action.DELETE_OLD_DATA}),
+    Need.QUORUM: (given.UNCONFIRMED, STOPS_A_MEMBER | FREES_SPACE | {Action.HIBERNATE, Action.MOVE_LEADER}),
+}
 
 
-@pytest.mark.parametrize(
-    "action",
-    [Action.RESTART_MEMBER, Action.DEFRAGMENT, Action.ROTATE_CA, Action.DELETE_OLD_DATA, Action.ENABLE_DOWNGRADE],
-)
-def test_action_waits_for_an_unready_pod(action: Action) -> None:
-    assert cause(unready(), action) is Need.READY
+def actions_waiting_for(expected: OperationName | Need, change: Change) -> set[Action]:
+    state = state_with(change)
+    return {action for action in Action if (blocker := find_blocker(state, action)) and blocker.cause is expected}
+
+
+@pytest.mark.parametrize("operation", WAITING_FOR_OPERATION)
+def test_actions_wait_for_an_operation(operation: OperationName) -> None:
+    assert actions_waiting_for(operation, given.active(operation)) == WAITING_FOR_OPERATION[operation]
+
+
+@pytest.mark.parametrize("need", Need)
+def test_actions_wait_for_a_need(need: Need) -> None:
+    change, expected = WAITING_FOR_NEED[need]
+    assert actions_waiting_for(need, change) == expected
 
 
 def test_ca_rotation_does_not_begin_during_a_corruption_alarm() -> None:
@@ -92,7 +109,7 @@ def test_ca_rotation_does_not_begin_during_a_corruption_alarm() -> None:
 
 
 def test_old_data_is_deleted_while_a_member_lags() -> None:
-    assert cause(lagging(), Action.DELETE_OLD_DATA) is None
+    assert find_blocker(state_with(given.lagging("a-2")), Action.DELETE_OLD_DATA) is None
 
 
 @pytest.mark.parametrize(

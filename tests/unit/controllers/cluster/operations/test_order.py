@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Plan,
     RecordBootstrap,
 )
-from etcd_operator.controllers.cluster.operations.order import RULES
+from etcd_operator.controllers.cluster.operations.order import RULES, Rule, Trait
 from etcd_operator.controllers.cluster.resources.secrets import client_leaf, server_leaf
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.etcd.errors import ErrorKind
@@ -79,10 +79,16 @@ def test_healthy_cluster_is_in_steady_state(members: int, tls: dict[str, Any]) -
     assert plan_for(observation(members=members, tls=tls)) == Plan(rule="steady_state")
 
 
+def describe_rule(rule: Rule) -> str:
+    traits = [str(trait.name) for trait in rule.traits]
+    blocks = sorted(f"blocks:{entry.name if isinstance(entry, Trait) else entry.__name__}" for entry in rule.blocks)
+    return " ".join([rule.name, *traits, *blocks])
+
+
 def test_rule_order_is_pinned() -> None:
-    """The order is a safety property. Read the comments in `order.py` before you change the expected order."""
-    expected = Path(__file__).with_name("rule_order.txt").read_text().split()
-    assert [rule.name for rule in RULES] == expected
+    """The order, traits and blocks are safety properties. Read the comments in `order.py` before you change them."""
+    expected = Path(__file__).with_name("rule_order.txt").read_text().splitlines()
+    assert [describe_rule(rule) for rule in RULES] == expected
 
 
 def test_rules_are_unique() -> None:
