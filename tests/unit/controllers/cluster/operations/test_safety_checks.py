@@ -190,10 +190,10 @@ def test_adoption_finds_initial_directory_after_member_replacement() -> None:
     }
 
 
-def test_pods_without_revision_are_not_restarted() -> None:
+def test_pods_without_template_hash_are_not_restarted() -> None:
     observed = observation()
     for member in NAMES.members(3):
-        observed = annotated(observed, "pods", member, revision=None)
+        observed = annotated(observed, "pods", member, template_hash=None)
     assert plan_for(observed).rule == "steady_state"
 
 
