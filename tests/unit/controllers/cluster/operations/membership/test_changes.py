@@ -211,7 +211,7 @@ def test_caught_up_learner_is_promoted() -> None:
     assert step.member == "a-3"
 
 
-def test_learner_is_not_promoted_before_bootstrap_guard_is_mounted() -> None:
+def test_started_learner_gets_its_bootstrap_guard_first() -> None:
     plan = plan_for(with_running_learners(refreshed=False))
     assert plan.rule == "refresh_mounted_files"
 
