@@ -71,7 +71,7 @@ from support.plans import plan
 from unit.controllers.cluster.operations.healing.test_replacement import hung_in_second_pod, with_unhealthy_interval
 from unit.controllers.cluster.operations.restore.test_staging import with_restore_request
 from unit.controllers.cluster.operations.test_downgrade import reporting, requested
-from unit.controllers.cluster.operations.test_rollout import with_changed_option
+from unit.controllers.cluster.operations.test_rollout import apply_next_plan, with_changed_option, with_recreated_pod
 from unit.controllers.cluster.operations.tls.test_issuance import with_corrupt_field
 
 # --- rule order -------------------------------------------------------------------------------------------------------
@@ -330,6 +330,17 @@ def test_member_without_a_pod_does_not_skip_the_gate(change: Change) -> None:
         + given.observed(pods_missing_since=NOW - POD_CREATION_TIMEOUT)
     )
     assert_prevents(change, may_restart, base)
+
+
+def test_outdated_pod_does_not_prove_a_new_spec() -> None:
+    started = given.cluster(with_changed_option) + given.edit(apply_next_plan) + given.edit(apply_next_plan)
+    for name in ("a-0", "a-2"):
+        started += given.edit(with_pod, name, state=terminated("flag provided but not defined")) + given.silent(name)
+    assert_prevents(
+        given.member_record("a-1", outdated_pod="new-a-1"),
+        lambda state: restart_blocker(state, state.membership.members[2], Action.RESTART_MEMBER) is None,
+        started + given.edit(with_recreated_pod, "a-1") + given.silent("a-1"),
+    )
 
 
 @cases(

@@ -1,7 +1,7 @@
 """Tests each check that identifies a cluster's data and members on its own."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
@@ -15,6 +15,7 @@ from etcd_operator.controllers.cluster.operations.restore.request import hash_bo
 from etcd_operator.controllers.cluster.operations.rollout.restart import restart_next_member
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
+from etcd_operator.controllers.cluster.state.applied.cluster import RESUME_GRACE_PERIOD
 from etcd_operator.controllers.cluster.state.applied.operator_rollout import is_operator_rollout_started
 from etcd_operator.controllers.cluster.state.applied.upgrade import has_saved_snapshots
 from etcd_operator.controllers.cluster.state.ca import StoredCA
@@ -30,6 +31,7 @@ from etcd_operator.core.apiserver.served_data import ApiServer, ServedData
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject, Workload
 from etcd_operator.core.pki.issuing import generate_ca
 from support import given
@@ -62,7 +64,7 @@ from unit.controllers.cluster.operations.membership.test_changes import without_
 from unit.controllers.cluster.operations.membership.test_memory import in_memory
 from unit.controllers.cluster.operations.restore.test_guards import STAGED, downloaded, stops_members
 from unit.controllers.cluster.operations.storage.test_expansion import with_full_volumes
-from unit.controllers.cluster.operations.test_rollout import with_changed_option
+from unit.controllers.cluster.operations.test_rollout import apply_next_plan, with_changed_option
 from unit.controllers.cluster.operations.tls.test_ca_rotation import with_ca
 from unit.controllers.cluster.state.test_adoption import adopted
 
@@ -165,6 +167,28 @@ def test_quota_is_not_lowered_below_the_data() -> None:
         lambda state: state.applied.target_hash,
         given.spec(options={"quotaBackendBytes": "1Gi"}),
     )
+
+
+@pytest.mark.parametrize(("version", "quota"), [("3.7.3", "2Gi"), ("3.7.99", "1Gi")])
+def test_member_returns_from_a_low_quota_only_without_a_version_change(version: str, quota: str) -> None:
+    started = given.spec(version=version, options={"quotaBackendBytes": "1Gi"}) + given.edit(apply_next_plan)
+    applied = state_with(started + given.reports(db_size=2**30)).applied
+    assert str(applied.with_spec_of(applied.hash_of("a-1")).spec.options.quota_backend_bytes) == quota
+
+
+def test_last_restore_is_known_while_either_object_records_it() -> None:
+    recorded = record_fields(config_map(state_with(given.RESTORED).applied))["restored"]
+    assert_causes(
+        given.edit(with_record, "stateful_sets", "a", restored=recorded), lambda state: state.applied.restored
+    )
+
+
+def test_resuming_members_get_their_grace_period() -> None:
+    def started(at: datetime) -> Change:
+        hibernation = {"phase": "Resuming", "startedAt": timestamp(at)}
+        return given.edit(with_record, "config_maps", "a-config", hibernation=hibernation)
+
+    assert_causes(started(NOW), lambda state: state.applied.hibernation, started(NOW - RESUME_GRACE_PERIOD))
 
 
 def test_reverted_rollout_is_not_retried() -> None:
