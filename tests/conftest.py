@@ -23,25 +23,21 @@ def _selected_paths(config: pytest.Config) -> list[Path]:
     return [Path(argument.partition("::")[0]).resolve() for argument in config.args]
 
 
-def _names_tests(config: pytest.Config) -> bool:
-    """Return whether the command line asks for certain tests: by file, with `-k`, or with `--last-failed`."""
-    has_file = any(path.is_file() for path in _selected_paths(config))
-    return bool(has_file or config.option.keyword or config.getoption("lf", default=False))
+def _names_files(config: pytest.Config) -> bool:
+    return any(path.is_file() for path in _selected_paths(config))
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
     """Use one worker for each core only for whole directories of the `PARALLEL_LAYERS`. Otherwise, use none."""
     is_independent = all(any(map(path.is_relative_to, PARALLEL_LAYERS)) for path in _selected_paths(config))
     shows_output = config.option.capture == "no"  # pytest-xdist drops the output of its workers.
-    return None if is_independent and not shows_output and not _names_tests(config) else 0
+    return None if is_independent and not shows_output and not _names_files(config) else 0
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register one marker for each area. If the user asks for certain tests, include those of the merge tier."""
+    """Register one marker for each area."""
     for area in AREAS:
         config.addinivalue_line("markers", f"{area}: an area (see hack/devtools/areas.py)")
-    if config.option.markexpr == "quick" and _names_tests(config):
-        config.option.markexpr = "not slow"
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
@@ -57,14 +53,21 @@ def pytest_collection_finish() -> None:
 
 
 @pytest.hookimpl(tryfirst=True)  # The markers must exist before pytest evaluates `-m`.
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark each test with its area and its tier."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Mark each test with its area and its tier.
+
+    A test that the user requests by file, with `-k` or with `--last-failed` runs in either tier, unless it is slow.
+    """
+    is_requested = _names_files(config) or config.option.keyword or config.getoption("lf", default=False)
     _mark_unsampled_cases(items)
     _mark_further_scenarios(items)
     for item in items:
         if item.path.is_relative_to(TESTS) and (area := find_area(item.path.relative_to(TESTS))):
             item.add_marker(area)
-        if _is_quick(item):
+        if is_requested and not item.get_closest_marker("slow"):
+            item.add_marker("quick")
+            item.add_marker("merge")
+        elif _is_quick(item):
             item.add_marker("quick")
 
 

@@ -1,6 +1,6 @@
 """`hack/test`: run the project's checks layer by layer.
 
-The tiers `quick` and `merge` stop at the first layer that fails. `all` takes long, so it reports every failure.
+The tiers `quick` and `merge` stop at the first layer that fails. `all` takes long, so it runs every layer.
 The last line is always `N passed, N failed, N skipped`. It counts tests, plus one for each lint or type check.
 """
 

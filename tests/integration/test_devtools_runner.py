@@ -113,7 +113,12 @@ def test_tier_selects_its_tests(project: Path, directory: str, argv: list[str], 
 
 @pytest.mark.parametrize(
     ("arguments", "expected"),
-    [([], "first"), (["-k", "second"], "second"), (["tests/model/scenarios/test_a.py"], "first second merge")],
+    [
+        ([], "first"),
+        (["-k", "second"], "second"),
+        (["tests/model/scenarios/test_a.py"], "first second merge"),
+        (["-m", "merge", "tests/model/scenarios/test_a.py::test_second"], "second"),
+    ],
 )
 def test_plain_pytest_includes_merge_tests_only_on_request(project: Path, arguments: list[str], expected: str) -> None:
     (project / "model/scenarios/test_a.py").write_text(TIERED_TESTS)
