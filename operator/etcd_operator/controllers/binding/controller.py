@@ -132,7 +132,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             rejection = rejected.problem
         if observed.binding.migration is not None:
             return await self._sync_migration(memory, observed, desired)
-        plan = BindingPlan(problem=rules.find_problem(observed, desired) or rejection)
+        plan = BindingPlan(problem=_combine(rules.find_problem(observed, desired), rejection))
         memory.needs_live_read = plan.problem is None
         if plan.problem is None and desired is not None:
             plan = await self._configure(memory, observed, desired)
@@ -338,6 +338,13 @@ def _record_stray_writes(observed: Observation, plan: BindingPlan) -> tuple[Step
     is_blocked = plan.problem is not None
     record = stray_writes.plan_record(observed, is_configured=plan.is_configured, is_blocked=is_blocked)
     return patch_object(observed.record_config_map, stray_writes.record_patch(observed, record, is_blocked=is_blocked))
+
+
+def _combine(precondition: Problem | None, rejection: Problem | None) -> Problem | None:
+    """Keep a failed precondition from hiding that a restart or a record is missing too."""
+    if precondition and rejection:
+        return replace(precondition, message=sentences(rejection.message, precondition.message))
+    return precondition or rejection
 
 
 def _must_mark_tenant(memory: BindingMemory, observed: Observation) -> bool:

@@ -98,7 +98,7 @@ def _evaluate(
         return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
     if any(instance.bound and not instance.ready for instance in instances) and (outage := _describe_outage(observed)):
         return _Report("Degraded", "False", Reason.CLUSTER_NOT_READY, sentences(progress, outage))
-    is_settled = (not pending or _stays_bound(observed, desired)) and not _is_moving(observed)
+    is_settled = (not pending or _stays_bound(observed, desired)) and not _may_write_to_previous_etcd(observed)
     if is_settled and ready == total and all(instance.bound and instance.verified for instance in instances):
         message = progress if total else f"The API server is scaled to 0. It will use {cluster} when it starts."
         return _Report("Bound", "True", Reason.BOUND, sentences(message, note, describe_disagreement(observed)))
@@ -106,7 +106,7 @@ def _evaluate(
         message = f"Checking {cluster} before changing {target_name(observed.binding)}."
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
-    if not detail and _is_moving(observed):
+    if not detail and _may_write_to_previous_etcd(observed):
         detail = "Waiting for the pods that use the previous etcd to stop. If this lasts, check their nodes."
     return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
 
@@ -123,7 +123,7 @@ def _describe_outage(observed: Observation) -> str:
     return ""
 
 
-def _is_moving(observed: Observation) -> bool:
+def _may_write_to_previous_etcd(observed: Observation) -> bool:
     """Whether a terminating instance may still write to its previous etcd."""
     return any(
         other_location(observed, pod) or not stores_events_as_requested(observed, readable_container(observed, pod))

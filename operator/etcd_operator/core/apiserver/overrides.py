@@ -17,6 +17,8 @@ from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, list_names
 OVERRIDES_FLAG = "etcd-servers-overrides"
 #: The name of Events in the flag. It also covers the group events.k8s.io, which shares their storage.
 EVENTS = "/events"
+#: Stands for the resources of an entry that refers to an environment variable.
+_VARIABLE = "a $(VARIABLE)"
 
 #: The servers of each resource, by its name in the flag.
 Overrides = Mapping[str, tuple[str, ...]]
@@ -36,7 +38,7 @@ def parse_overrides(value: str | None) -> Overrides:
     overrides = {}
     for entry in arguments.split_servers(value or ""):
         resource, _, servers = entry.partition("#")
-        overrides["a $(VARIABLE)" if "$(" in entry else resource] = tuple(servers.split(";"))
+        overrides[_VARIABLE if "$(" in entry else resource] = tuple(servers.split(";"))
     return overrides
 
 
@@ -54,13 +56,14 @@ def check_only_events(location: str, overrides: Overrides) -> Problem | None:
     resources = unsupported_resources(overrides)
     if not resources:
         return None
-    return Problem(
-        reason=Reason.OVERRIDES_SET,
-        message=f"The API server is not changed. The flag --{OVERRIDES_FLAG} of {location} lists"
-        f" {list_names(resources)[:MAX_CAUSE_CHARACTERS]}, and the operator supports only {EVENTS} with literal"
-        " addresses. Removing an entry hides the objects in its etcd. To keep them, stop all API servers, copy those"
-        " keys to the etcd in --etcd-servers, and only then remove the entry.",
+    cause = (
+        f"lists {list_names(resources)[:MAX_CAUSE_CHARACTERS]}, and the operator supports only {EVENTS}. Removing an"
+        " entry hides the objects in its etcd. To keep them, follow the troubleshooting guide for OverridesSet."
     )
+    if _VARIABLE in resources:
+        cause = "refers to a variable, which can hide other resources than Events. Write its value instead."
+    message = f"The API server is not changed. The flag --{OVERRIDES_FLAG} of {location} {cause}"
+    return Problem(reason=Reason.OVERRIDES_SET, message=message)
 
 
 def requested_events_cluster(binding: Manifest) -> str | None:

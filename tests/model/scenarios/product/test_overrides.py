@@ -110,6 +110,21 @@ def test_revert_removes_the_override(world: Simulation) -> None:
     assert (world.store.get(BINDING, "red"), clusters_in_use(world)) == (None, {"": "a"})
 
 
+@pytest.mark.parametrize("is_released", [False, True])
+def test_revert_does_not_return_to_a_released_events_cluster(world: Simulation, is_released: bool) -> None:
+    start_clusters(world)
+    start_with_events(world)
+    world.user.delete(BINDING, "red")
+    world.user.bind("red", "a", deletionPolicy="Revert", overrides=[] if is_released else overrides_for("a"))
+    world.settle()
+    if is_released:
+        world.user.delete(CLUSTER, "e")
+    forbid_outage(world)
+    world.user.delete(BINDING, "red")
+    world.settle()
+    assert clusters_in_use(world) == ({"": "a"} if is_released else {"": "a", "/events": "e"})
+
+
 def test_binding_without_a_record_adopts_the_overrides_that_the_api_server_has(world: Simulation) -> None:
     start_clusters(world)
     start_with_events(world)
@@ -152,6 +167,19 @@ def test_other_override_is_left_alone_and_its_writes_are_reported(world: Simulat
     world.user.acknowledge_stray_writes("red")
     world.settle()
     assert reason(world) == "Bound"
+
+
+def test_stale_api_server_with_another_override_is_reported_instead_of_restarted(world: Simulation) -> None:
+    start_cluster(world)
+    start_api_server(world)
+    replace_flag(world, f"/secrets#{FOREIGN_ETCD}")
+    world.settle()
+    pods = set(world.api_servers["red"].instances)
+    world.recreate_cluster("a")
+    world.user.accept_other_data("a")
+    world.settle()
+    assert set(world.api_servers["red"].instances) == pods
+    assert "Delete those pods" in message(world)
 
 
 def test_foreign_override_is_taken_over_only_when_the_spec_lists_it(world: Simulation) -> None:
@@ -493,6 +521,32 @@ def test_api_servers_on_one_prefix_store_events_in_one_cluster(world: Simulation
     world.user.separate_events(SECOND, enabled=False)
     world.settle()
     assert (reason(world), reason(world, SECOND), clusters_in_use(world)) == ("Bound", "Manual", {"": "a"})
+
+
+def block_api_server_before_it_separates_events(world: Simulation) -> None:
+    replace_flag(world, f"/secrets#{FOREIGN_ETCD}")
+    world.user.separate_events("red")
+    world.settle()
+
+
+def test_binding_is_not_ready_while_another_on_its_prefix_stores_events_elsewhere(world: Simulation) -> None:
+    start_clusters(world)
+    start_api_server(world, sharePrefix=True)
+    world.user.bind_second_api_server("red", sharePrefix=True)
+    world.settle()
+    block_api_server_before_it_separates_events(world)
+    world.user.separate_events(SECOND)
+    world.settle()
+    assert (reason(world, SECOND), "overrides" in world.status(BINDING, SECOND)) == ("PrefixConflict", True)
+
+
+def test_new_binding_does_not_join_a_prefix_ahead_of_a_change_of_overrides(world: Simulation) -> None:
+    start_clusters(world)
+    start_api_server(world, sharePrefix=True)
+    block_api_server_before_it_separates_events(world)
+    bind_manually(world, SECOND, shares=True, overrides=overrides_for("a"))
+    world.settle()
+    assert (reason(world, SECOND), "arguments" in world.status(BINDING, SECOND)) == ("PrefixConflict", False)
 
 
 def test_manual_bindings_on_one_prefix_change_their_common_record_together(world: Simulation) -> None:

@@ -285,7 +285,8 @@ def assert_refused(kube: FakeKube, spelling: str) -> None:
         assert bound_reason(kube) == "ArgumentsUnreadable"
     else:
         assert bound_reason(kube) == "OverridesSet"
-        assert "Removing an entry hides the objects in its etcd" in status(kube)["message"]
+        advice = "Write its value" if "variable" in spelling else "Removing an entry hides the objects in its etcd"
+        assert advice in status(kube)["message"]
 
 
 def workloads_and_secrets(kube: FakeKube) -> list[Manifest]:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from enum import Enum, auto
 
-from etcd_operator.controllers.binding.plan import field_managers, kubeadm, rules, served_data, stray_writes
+from etcd_operator.controllers.binding.plan import field_managers, kubeadm, overrides, rules, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch
 from etcd_operator.controllers.binding.plan.messages import target_name
 from etcd_operator.controllers.binding.plan.secret_copy import sync_secret_copy
@@ -51,13 +51,20 @@ def plan_restart(observed: Observation) -> BindingPlan | None:
     steps = patch_object(observed.workload, served_data.restart_patch(observed))
     if not steps:
         return None
+    if overrides.check_supported(observed, None):
+        return _cannot_restart(observed, Reason.OVERRIDES_SET, "it has overrides other than Events")
     if observed.drift.contenders.get(""):
-        message = (
-            f"Cannot restart {target_name(observed.binding)}, because another client keeps undoing changes of its pod"
-            " template. Its pods still serve the objects from before you accepted other data. Delete those pods."
-        )
-        return BindingPlan(problem=Problem(reason=Reason.REPEATED_DRIFT, message=message))
+        cause = "another client keeps undoing changes of its pod template"
+        return _cannot_restart(observed, Reason.REPEATED_DRIFT, cause)
     return BindingPlan(steps=steps, requeue_after=0.0, correction=("", "another client"))
+
+
+def _cannot_restart(observed: Observation, reason: Reason, cause: str) -> BindingPlan:
+    message = (
+        f"Cannot restart {target_name(observed.binding)}, because {cause}. Its pods still serve the objects from before"
+        " you accepted other data. Delete those pods."
+    )
+    return BindingPlan(problem=Problem(reason=reason, message=message))
 
 
 def _proceed(*steps: Step) -> BindingPlan:

@@ -48,8 +48,11 @@ def retry_withdrawal(observed: Observation, problem: Problem | None) -> BindingP
 def revert_arguments(observed: Observation) -> BindingPlan:
     """Restore the API server's original arguments, unless it has overrides that the operator does not support."""
     try:
-        if problem := overrides.check_supported(observed, None):
-            return abandon_revert(f"They are in the annotation {ORIGINAL}. {problem.message}")
+        if overrides.check_supported(observed, None):
+            return abandon_revert(
+                "The API server has overrides other than Events. Restore the arguments yourself, from the annotation"
+                f" {ORIGINAL} of its workload or static pods."
+            )
         if observed.binding.spec.target.kubeadm:
             return _revert_nodes(observed)
         patch = workload_revert_patch(observed)

@@ -206,8 +206,8 @@ def _sharing_bindings(observed: Observation) -> list[BindingSummary]:
 def _layout_conflict(other: BindingSummary) -> Problem:
     return Problem(
         reason=Reason.PREFIX_CONFLICT,
-        message=f"ApiServerBinding {other.name} shares the prefix {other.prefix}, but stores resources in other"
-        " EtcdClusters. Set the same spec.clusterRef and spec.overrides in both bindings.",
+        message=f"ApiServerBinding {other.name} shares the prefix {other.prefix}, but uses other EtcdClusters."
+        " Set the same spec.clusterRef and spec.overrides in both bindings.",
     )
 
 

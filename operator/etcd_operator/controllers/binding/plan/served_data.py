@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from etcd_operator.controllers.binding.plan import overrides
 from etcd_operator.controllers.binding.plan.kubeadm import uses_cluster
 from etcd_operator.controllers.binding.plan.messages import cluster_name
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, published_servers, uses_other_etcd
@@ -158,8 +157,6 @@ def restart_patch(observed: Observation) -> Manifest | None:
     if workload is None or not any(map(observed.is_stale, observed.pods)):
         return None
     if observed.cluster is None or has_other_data(observed) or not _is_configured_for_cluster(observed):
-        return None
-    if overrides.check_supported(observed, None):
         return None
     records = (cluster.data_record for cluster in observed.requested_clusters)
     cluster_ids = ",".join(record.cluster_id for record in records if record)
