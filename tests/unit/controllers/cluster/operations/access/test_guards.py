@@ -11,7 +11,7 @@ from etcd_operator.controllers.cluster.operations.access.control import (
     sync_binding_secrets,
     wait_for_access_control,
 )
-from etcd_operator.controllers.cluster.operations.access.proxy import remove_proxy
+from etcd_operator.controllers.cluster.operations.access.proxy import remove_proxy, sync_proxy
 from etcd_operator.controllers.cluster.operations.common.steps import ChangeAuth, Delete, IssueLeaf
 from etcd_operator.controllers.cluster.resources.records import AccessRecord, Rendering
 from etcd_operator.controllers.cluster.resources.secrets import secret
@@ -339,6 +339,13 @@ def test_copy_is_not_obsolete(change: Change) -> None:
         copies={COPY_KEY: KubeObject(current_copy())}, namespaces={"shop": KubeObject(namespace("other"))}
     )
     assert_prevents(change, obsolete_copies, base)
+
+
+def test_proxies_do_not_get_an_invalid_template() -> None:
+    def with_volume(name: str) -> Change:
+        return given.spec(proxy={"podTemplate": {"spec": {"volumes": [{"name": name, "emptyDir": {}}]}}})
+
+    assert_prevents(with_volume("config"), sync_proxy, given.cluster(proxied) + with_volume("scratch"))
 
 
 def test_proxy_stays_while_the_service_selects_it() -> None:

@@ -142,6 +142,11 @@ def test_members_are_not_stopped(change: Change) -> None:
     assert_prevents(change, stops_members, STAGED)
 
 
+def test_overwritten_backup_is_not_restored() -> None:
+    base = given.cluster(staging_in_progress, sha256="a" * 64) + downloaded(snapshot_sha256="a" * 64)
+    assert_prevents(downloaded(snapshot_sha256="b" * 64), stops_members, base)
+
+
 @cases(
     migration=given.record("restore", for_migration=True),
     rollback_of_migration=given.record("restore", rollback=True) + given.RESTORED + MIGRATED,

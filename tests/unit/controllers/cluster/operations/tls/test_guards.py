@@ -11,7 +11,11 @@ from etcd_operator.api.cluster.tls import CAReservation, IssuerReference
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA
 from etcd_operator.controllers.cluster.operations.order import RuleFunction
 from etcd_operator.controllers.cluster.operations.tls.ca_reservations import ca_reservations, probe_requests
-from etcd_operator.controllers.cluster.operations.tls.ca_rotation import client_rotation_status, rotate_cas
+from etcd_operator.controllers.cluster.operations.tls.ca_rotation import (
+    client_rotation_status,
+    next_phase_blocker,
+    rotate_cas,
+)
 from etcd_operator.controllers.cluster.operations.tls.issuer import ca_request
 from etcd_operator.controllers.cluster.operations.tls.reload import (
     issue_certificates,
@@ -301,6 +305,14 @@ def partner(ca: StoredCA | None, completed_phase: str | None = "Trust") -> Chang
 
 TRUSTING = in_phase("client", Phase.TRUST)
 OLD_CA = StoredCA(side="client", signer=make_ca("client"))
+
+
+def test_rotation_from_an_issuer_waits_until_each_secret_trusts_the_new_ca() -> None:
+    old_ca = make_ca("client")
+    rotating = replace(TRUSTING, signer=IssuerCA(cert_pem=old_ca.cert_pem, issuer=ISSUER, operator=old_ca))
+    base = given.cluster(after_trust_phase, "client") + given.edit(with_handshakes, "client", "client")
+    outdated = given.patch("secrets", NAMES.client_access, data={"ca.crt": base64.b64encode(old_ca.cert_pem).decode()})
+    assert_causes(outdated, lambda state: next_phase_blocker(state, rotating), base)
 
 
 @cases(

@@ -60,7 +60,7 @@ def test_requested_certificate_is_accepted() -> None:
         ({"key_pem": generate_key()}, "It is invalid"),
         ({"server": False}, "must allow server auth"),
         ({"dns_names": ("other.example",)}, "Check the issuer's CA and policy"),
-        ({"now": NOW + DAY}, "is not valid before"),
+        ({"now": NOW + DAY}, "If this lasts, check the clock"),
         ({"now": NOW - DAY}, "is already outdated"),
     ],
 )
