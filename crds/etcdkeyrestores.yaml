@@ -71,20 +71,9 @@ spec:
                 - from
                 - keys
               x-kubernetes-validations:
-                - fieldPath: .recoveryTarget
-                  message: 'is immutable: delete this object and create another'
-                  rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
-                - fieldPath: .from.location
-                  message: must specify exactly one of name, snapshot or latest
-                  rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) ||
-                    has(self.from.location.snapshot) || has(self.from.location.latest)
-                - fieldPath: .recoveryTarget
-                  message: cannot be combined with from.location.snapshot or from.location.latest
-                  rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
-                    && !has(self.from.location.latest)'
-                - fieldPath: .from.location.snapshot
-                  message: 'is not supported: a snapshot file does not show which cluster it is from'
-                  rule: '!has(self.from.location) || !has(self.from.location.snapshot)'
+                - fieldPath: .from.snapshot
+                  message: 'is not supported: a snapshot file does not show which cluster it is from. Use an EtcdRestore'
+                  rule: '!has(self.from.snapshot)'
                 - fieldPath: .keys
                   message: may have only a prefix if mode is Replace
                   rule: self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)
@@ -104,18 +93,32 @@ spec:
                       minLength: 1
                       maxLength: 253
                 from:
-                  description: Backup to read. It must have data of this cluster, or of one that the cluster was
-                    restored from. Immutable.
+                  description: Data to read. It must be from this cluster, or from one that the cluster was restored
+                    from. Immutable.
                   type: object
                   x-kubernetes-validations:
-                    - message: must specify exactly one of backupRef, scheduleRef or location
-                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet,
-                        isSet)'
-                    - message: 'is immutable: delete this object and create another'
+                    - message: must specify exactly one of backupRef, scheduleRef or store
+                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                    - fieldPath: .backupRef
+                      message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                        or store
+                      rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                    - fieldPath: .snapshot
+                      message: requires store, which says where the file is. Use it instead of backupRef or scheduleRef
+                      rule: '!has(self.snapshot) || has(self.store)'
+                    - fieldPath: .snapshot
+                      message: cannot be combined with name, time or revision, because a file is imported as it
+                        is. Remove those fields
+                      rule: '!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                    - fieldPath: .revision
+                      message: cannot be combined with time. Remove one of them
+                      rule: '!has(self.time) || !has(self.revision)'
+                    - message: 'is immutable: delete this EtcdKeyRestore and create another'
                       rule: self == oldSelf
                   properties:
                     backupRef:
-                      description: An EtcdBackup in the same namespace.
+                      description: An EtcdBackup in the same namespace. The restore waits until it exists and is
+                        Completed.
                       type: object
                       required:
                         - name
@@ -126,10 +129,7 @@ spec:
                           minLength: 1
                           maxLength: 253
                     scheduleRef:
-                      description: |-
-                        An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts.
-
-                        The restore fails if that backup may lack the data of earlier ones, which the schedule lists in status.heldBackups.
+                      description: An EtcdBackupSchedule in the same namespace, whose store has the data.
                       type: object
                       required:
                         - name
@@ -139,383 +139,352 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
-                    location:
-                      description: Location of a stored backup, for example from another Kubernetes cluster, or
-                        of a snapshot file to import.
+                    store:
+                      description: Storage that has the data, for example that of another Kubernetes cluster.
                       type: object
-                      required:
-                        - store
                       x-kubernetes-validations:
-                        - message: must specify exactly one of name, snapshot or latest
-                          rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
-                            <= 1'
-                        - fieldPath: .latest
-                          message: must be true or omitted
-                          rule: '!has(self.latest) || self.latest'
+                        - message: must specify exactly one of s3, gcs, azure or volume
+                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                            isSet)'
                       properties:
-                        store:
-                          description: Storage that contains the backup.
-                          type: object
-                          x-kubernetes-validations:
-                            - message: must specify exactly one of s3, gcs, azure or volume
-                              rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
-                                isSet)'
-                          properties:
-                            s3:
-                              description: Amazon S3 or an S3-compatible service.
-                              type: object
-                              required:
-                                - bucket
-                              x-kubernetes-validations:
-                                - fieldPath: .pathStyle
-                                  message: must be true if endpoint is an IP address
-                                  rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
-                                - fieldPath: .kmsKeyID
-                                  message: requires serverSideEncryption aws:kms or aws:kms:dsse
-                                  rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
-                                    != ''AES256'''
-                                - fieldPath: .caRef
-                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
-                                    https:// endpoint, or omit caRef
-                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                - fieldPath: .storageClass
-                                  message: must not be an archive class, whose objects can be neither verified nor
-                                    restored without a retrieval request
-                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
-                                    ''DEEP_ARCHIVE''])'
-                              properties:
-                                prefix:
-                                  description: Prefix for object names, such as tenant-a/.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                  default: ''
-                                caRef:
-                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                    Not needed for a publicly trusted CA.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                proxyURL:
-                                  description: |-
-                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                  type: string
-                                  maxLength: 300
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                storageClass:
-                                  description: |-
-                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                    Defaults to that of the store. The class must allow reads at any time.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9_-]+$
-                                serviceAccountName:
-                                  description: ServiceAccount that provides the cloud identity for accessing the
-                                    store. It needs no RBAC permissions.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                bucket:
-                                  description: Name of the bucket, which must exist.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 222
-                                  pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                region:
-                                  description: The bucket's region.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9-]+$
-                                  default: us-east-1
-                                endpoint:
-                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
-                                    Omit for Amazon S3.
-                                  type: string
-                                  maxLength: 512
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                pathStyle:
-                                  description: Whether to put the bucket name in the request path, which all servers
-                                    support, instead of the host name.
-                                  type: boolean
-                                  default: true
-                                credentialsRef:
-                                  description: |-
-                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
-
-                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                checksum:
-                                  description: |-
-                                    Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
-
-                                    If omitted, an upload has the header, and is repeated without it if the store rejects the request.
-                                  type: string
-                                  enum:
-                                    - SHA256
-                                    - None
-                                serverSideEncryption:
-                                  description: Encryption that uploads request from the store. If omitted, the default
-                                    of the bucket applies.
-                                  type: string
-                                  enum:
-                                    - AES256
-                                    - aws:kms
-                                    - aws:kms:dsse
-                                kmsKeyID:
-                                  description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
-                                    the store chooses the key.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 512
-                                  pattern: ^[A-Za-z0-9:/_.-]+$
-                            gcs:
-                              description: Google Cloud Storage.
-                              type: object
-                              required:
-                                - bucket
-                              properties:
-                                prefix:
-                                  description: Prefix for object names, such as tenant-a/.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                  default: ''
-                                caRef:
-                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                    Not needed for a publicly trusted CA.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                proxyURL:
-                                  description: |-
-                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                  type: string
-                                  maxLength: 300
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                storageClass:
-                                  description: |-
-                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                    Defaults to that of the store. The class must allow reads at any time.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9_-]+$
-                                serviceAccountName:
-                                  description: ServiceAccount that provides the cloud identity for accessing the
-                                    store. It needs no RBAC permissions.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                bucket:
-                                  description: Name of the bucket, which must exist.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 222
-                                  pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                credentialsRef:
-                                  description: |-
-                                    Secret with a Google service account key in credentials.json.
-
-                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                            azure:
-                              description: Azure Blob Storage.
-                              type: object
-                              required:
-                                - account
-                                - container
-                              x-kubernetes-validations:
-                                - fieldPath: .caRef
-                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
-                                    https:// endpoint, or omit caRef
-                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                - fieldPath: .storageClass
-                                  message: must not be an archive class, whose objects can be neither verified nor
-                                    restored without a retrieval request
-                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
-                              properties:
-                                prefix:
-                                  description: Prefix for object names, such as tenant-a/.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                  default: ''
-                                caRef:
-                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                    Not needed for a publicly trusted CA.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                proxyURL:
-                                  description: |-
-                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                  type: string
-                                  maxLength: 300
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                storageClass:
-                                  description: |-
-                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                    Defaults to that of the store. The class must allow reads at any time.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9_-]+$
-                                serviceAccountName:
-                                  description: ServiceAccount that provides the cloud identity for accessing the
-                                    store. It needs no RBAC permissions.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                account:
-                                  description: Name of the storage account.
-                                  type: string
-                                  minLength: 3
-                                  maxLength: 24
-                                  pattern: ^[a-z0-9]+$
-                                container:
-                                  description: Name of the container, which must exist.
-                                  type: string
-                                  minLength: 3
-                                  maxLength: 63
-                                  pattern: ^[a-z0-9][a-z0-9-]*$
-                                endpoint:
-                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
-                                  type: string
-                                  maxLength: 512
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                credentialsRef:
-                                  description: |-
-                                    Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
-
-                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                            volume:
-                              description: A PersistentVolumeClaim in the same namespace.
-                              type: object
-                              required:
-                                - claimName
-                              properties:
-                                claimName:
-                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
-                                    a restore mounts it in only one pod.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                path:
-                                  description: Directory on the volume. It is created if it does not exist.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
-                                  default: ''
-                        name:
-                          description: |-
-                            Name of the EtcdBackup that created the backup.
-
-                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
-                          type: string
-                          minLength: 1
-                          maxLength: 253
-                          pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
-                        snapshot:
-                          description: A snapshot file to import, instead of a backup that this operator created.
+                        s3:
+                          description: Amazon S3 or an S3-compatible service.
                           type: object
                           required:
-                            - path
+                            - bucket
+                          x-kubernetes-validations:
+                            - fieldPath: .pathStyle
+                              message: must be true if endpoint is an IP address
+                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
                           properties:
-                            path:
-                              description: |-
-                                Path of the file, relative to the store's prefix or directory.
-
-                                The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
+                            prefix:
+                              description: Prefix for object names, such as tenant-a/.
                               type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                              default: ''
+                            caRef:
+                              description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                Not needed for a publicly trusted CA.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            proxyURL:
+                              description: |-
+                                URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                              type: string
+                              maxLength: 300
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            storageClass:
+                              description: |-
+                                Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                Defaults to that of the store. The class must allow reads at any time.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9_-]+$
+                            serviceAccountName:
+                              description: ServiceAccount that provides the cloud identity for accessing the store.
+                                It needs no RBAC permissions.
+                              type: string
+                              minLength: 1
                               maxLength: 253
-                              pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
-                            sha256:
-                              description: Expected SHA-256 digest of the file as it is stored, which sha256sum
-                                prints. Any other file is rejected.
+                            bucket:
+                              description: Name of the bucket, which must exist.
                               type: string
-                              maxLength: 64
-                              pattern: ^[0-9A-Fa-f]{64}$
-                            allowMissingChecksum:
-                              description: |-
-                                Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
-
-                                Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+                              minLength: 1
+                              maxLength: 222
+                              pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            region:
+                              description: The bucket's region.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9-]+$
+                              default: us-east-1
+                            endpoint:
+                              description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                                for Amazon S3.
+                              type: string
+                              maxLength: 512
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            pathStyle:
+                              description: Whether to put the bucket name in the request path, which all servers
+                                support, instead of the host name.
                               type: boolean
-                              default: false
-                        latest:
-                          description: |-
-                            Set to true, instead of name, to select the latest backup in the store when the restore starts.
+                              default: true
+                            credentialsRef:
+                              description: |-
+                                Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 
-                            The restore fails if the store has backups of several clusters, or if the latest one may lack the data of earlier ones. Safety snapshots are not selected.
+                                If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            checksum:
+                              description: |-
+                                Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+                                If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+                              type: string
+                              enum:
+                                - SHA256
+                                - None
+                            serverSideEncryption:
+                              description: Encryption that uploads request from the store. If omitted, the default
+                                of the bucket applies.
+                              type: string
+                              enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                            kmsKeyID:
+                              description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                the store chooses the key.
+                              type: string
+                              minLength: 1
+                              maxLength: 512
+                              pattern: ^[A-Za-z0-9:/_.-]+$
+                        gcs:
+                          description: Google Cloud Storage.
+                          type: object
+                          required:
+                            - bucket
+                          properties:
+                            prefix:
+                              description: Prefix for object names, such as tenant-a/.
+                              type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                              default: ''
+                            caRef:
+                              description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                Not needed for a publicly trusted CA.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            proxyURL:
+                              description: |-
+                                URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                              type: string
+                              maxLength: 300
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            storageClass:
+                              description: |-
+                                Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                Defaults to that of the store. The class must allow reads at any time.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9_-]+$
+                            serviceAccountName:
+                              description: ServiceAccount that provides the cloud identity for accessing the store.
+                                It needs no RBAC permissions.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            bucket:
+                              description: Name of the bucket, which must exist.
+                              type: string
+                              minLength: 1
+                              maxLength: 222
+                              pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            credentialsRef:
+                              description: |-
+                                Secret with a Google service account key in credentials.json.
+
+                                If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                        azure:
+                          description: Azure Blob Storage.
+                          type: object
+                          required:
+                            - account
+                            - container
+                          x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                          properties:
+                            prefix:
+                              description: Prefix for object names, such as tenant-a/.
+                              type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                              default: ''
+                            caRef:
+                              description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                Not needed for a publicly trusted CA.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            proxyURL:
+                              description: |-
+                                URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                              type: string
+                              maxLength: 300
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            storageClass:
+                              description: |-
+                                Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                Defaults to that of the store. The class must allow reads at any time.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9_-]+$
+                            serviceAccountName:
+                              description: ServiceAccount that provides the cloud identity for accessing the store.
+                                It needs no RBAC permissions.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            account:
+                              description: Name of the storage account.
+                              type: string
+                              minLength: 3
+                              maxLength: 24
+                              pattern: ^[a-z0-9]+$
+                            container:
+                              description: Name of the container, which must exist.
+                              type: string
+                              minLength: 3
+                              maxLength: 63
+                              pattern: ^[a-z0-9][a-z0-9-]*$
+                            endpoint:
+                              description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                              type: string
+                              maxLength: 512
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            credentialsRef:
+                              description: |-
+                                Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
+
+                                If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                        volume:
+                          description: A PersistentVolumeClaim in the same namespace.
+                          type: object
+                          required:
+                            - claimName
+                          properties:
+                            claimName:
+                              description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                a restore mounts it in only one pod.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            path:
+                              description: Directory on the volume. It is created if it does not exist.
+                              type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                              default: ''
+                    name:
+                      description: |-
+                        Name of a stored backup, which is that of the EtcdBackup that created it.
+
+                        With time or revision, the recovery starts from this backup and adds the writes that were recorded after it.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                    snapshot:
+                      description: A snapshot file in store to import, instead of a backup that this operator created.
+                      type: object
+                      required:
+                        - path
+                      properties:
+                        path:
+                          description: |-
+                            Path of the file, relative to the store's prefix or directory.
+
+                            The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
+                          type: string
+                          maxLength: 253
+                          pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                        sha256:
+                          description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                            Any other file is rejected.
+                          type: string
+                          maxLength: 64
+                          pattern: ^[0-9A-Fa-f]{64}$
+                        allowMissingChecksum:
+                          description: |-
+                            Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+                            Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
                           type: boolean
-                recoveryTarget:
-                  description: Point in time to read, as in an EtcdRestore. Immutable.
-                  type: object
-                  x-kubernetes-validations:
-                    - message: must specify exactly one of time, revision or latest
-                      rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
-                    - fieldPath: .latest
-                      message: must be true or omitted
-                      rule: '!has(self.latest) || self.latest'
-                    - message: 'is immutable: delete this EtcdKeyRestore and create another'
-                      rule: self == oldSelf
-                  properties:
+                          default: false
                     time:
-                      description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                      description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                        continuous backup.
                       type: string
                       format: date-time
                       maxLength: 64
@@ -524,9 +493,6 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 9007199254740992
-                    latest:
-                      description: Set to true to recover all writes that were recorded.
-                      type: boolean
                 decryption:
                   description: Private keys, which an encrypted backup requires.
                   type: object
@@ -970,7 +936,7 @@ spec:
                           description: |-
                             Name of the EtcdBackup that created the backup.
 
-                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
+                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
                           type: string
                           minLength: 1
                           maxLength: 253

@@ -128,7 +128,6 @@ rules:
   resources:
   - etcdclusters
   verbs:
-  - create
   - patch
 - apiGroups:
   - externaletcd.io

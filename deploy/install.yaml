@@ -3059,16 +3059,16 @@ spec:
                     - identityRef
                     type: object
                   from:
-                    description: 'Backup that provides the initial data. If omitted, the cluster starts empty. Immutable
-                      after bootstrap.
+                    description: 'Source of the initial data. If omitted, the cluster starts empty. Immutable after
+                      bootstrap.
 
 
                       Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore
                       reports this.'
                     properties:
                       backupRef:
-                        description: An EtcdBackup in the same namespace. Bootstrap waits until it exists and is
-                          Completed.
+                        description: An EtcdBackup in the same namespace. The restore waits until it exists and
+                          is Completed.
                         properties:
                           name:
                             description: Name of the object.
@@ -3078,437 +3078,413 @@ spec:
                         required:
                         - name
                         type: object
-                      location:
-                        description: Location of a stored backup, for example from another Kubernetes cluster, or
-                          of a snapshot file to import.
-                        properties:
-                          name:
-                            description: 'Name of the EtcdBackup that created the backup.
+                      name:
+                        description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                              The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the
-                              backup is encrypted. If NAME.json does not exist, a file with this name is imported
-                              as a snapshot.'
-                            maxLength: 253
-                            minLength: 1
-                            pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
-                            type: string
-                          snapshot:
-                            description: A snapshot file to import, instead of a backup that this operator created.
-                            properties:
-                              allowMissingChecksum:
-                                default: false
-                                description: 'Whether to accept a copy of a member''s file member/snap/db, which
-                                  lacks the checksum that ends a snapshot.
-
-
-                                  Such a copy can lack the member''s latest writes, and damage to its keys and values
-                                  cannot be detected.'
-                                type: boolean
-                              path:
-                                description: 'Path of the file, relative to the store''s prefix or directory.
-
-
-                                  The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip.
-                                  Its content determines the format.'
-                                maxLength: 253
-                                pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
-                                type: string
-                              sha256:
-                                description: Expected SHA-256 digest of the file as it is stored, which sha256sum
-                                  prints. Any other file is rejected.
-                                maxLength: 64
-                                pattern: ^[0-9A-Fa-f]{64}$
-                                type: string
-                            required:
-                            - path
-                            type: object
-                          store:
-                            description: Storage that contains the backup.
-                            properties:
-                              azure:
-                                description: Azure Blob Storage.
-                                properties:
-                                  account:
-                                    description: Name of the storage account.
-                                    maxLength: 24
-                                    minLength: 3
-                                    pattern: ^[a-z0-9]+$
-                                    type: string
-                                  caRef:
-                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                      Not needed for a publicly trusted CA.
-                                    properties:
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  container:
-                                    description: Name of the container, which must exist.
-                                    maxLength: 63
-                                    minLength: 3
-                                    pattern: ^[a-z0-9][a-z0-9-]*$
-                                    type: string
-                                  credentialsRef:
-                                    description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID,
-                                      AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
-
-
-                                      If omitted, pods use the cloud identity of serviceAccountName or of their
-                                      node.'
-                                    properties:
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  endpoint:
-                                    description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
-                                    maxLength: 512
-                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                    type: string
-                                  prefix:
-                                    default: ''
-                                    description: Prefix for object names, such as tenant-a/.
-                                    maxLength: 256
-                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                    type: string
-                                  proxyURL:
-                                    description: 'URL of the HTTP proxy through which pods reach the store, such
-                                      as http://proxy.example:3128.
-
-
-                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
-                                      USER:PASSWORD to credentialsRef.'
-                                    maxLength: 300
-                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                    type: string
-                                  serviceAccountName:
-                                    description: ServiceAccount that provides the cloud identity for accessing the
-                                      store. It needs no RBAC permissions.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                  storageClass:
-                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                      NEARLINE or Cool.
-
-
-                                      Defaults to that of the store. The class must allow reads at any time.'
-                                    maxLength: 63
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9_-]+$
-                                    type: string
-                                required:
-                                - account
-                                - container
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .caRef
-                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
-                                    https:// endpoint, or omit caRef
-                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                - fieldPath: .storageClass
-                                  message: must not be an archive class, whose objects can be neither verified nor
-                                    restored without a retrieval request
-                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
-                              gcs:
-                                description: Google Cloud Storage.
-                                properties:
-                                  bucket:
-                                    description: Name of the bucket, which must exist.
-                                    maxLength: 222
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                    type: string
-                                  caRef:
-                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                      Not needed for a publicly trusted CA.
-                                    properties:
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  credentialsRef:
-                                    description: 'Secret with a Google service account key in credentials.json.
-
-
-                                      If omitted, pods use the cloud identity of serviceAccountName or of their
-                                      node.'
-                                    properties:
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  prefix:
-                                    default: ''
-                                    description: Prefix for object names, such as tenant-a/.
-                                    maxLength: 256
-                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                    type: string
-                                  proxyURL:
-                                    description: 'URL of the HTTP proxy through which pods reach the store, such
-                                      as http://proxy.example:3128.
-
-
-                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
-                                      USER:PASSWORD to credentialsRef.'
-                                    maxLength: 300
-                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                    type: string
-                                  serviceAccountName:
-                                    description: ServiceAccount that provides the cloud identity for accessing the
-                                      store. It needs no RBAC permissions.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                  storageClass:
-                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                      NEARLINE or Cool.
-
-
-                                      Defaults to that of the store. The class must allow reads at any time.'
-                                    maxLength: 63
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9_-]+$
-                                    type: string
-                                required:
-                                - bucket
-                                type: object
-                              s3:
-                                description: Amazon S3 or an S3-compatible service.
-                                properties:
-                                  bucket:
-                                    description: Name of the bucket, which must exist.
-                                    maxLength: 222
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                    type: string
-                                  caRef:
-                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                      Not needed for a publicly trusted CA.
-                                    properties:
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  checksum:
-                                    description: 'Checksum header of uploads. Object Lock requires it, and some
-                                      S3-compatible services reject it.
-
-
-                                      If omitted, an upload has the header, and is repeated without it if the store
-                                      rejects the request.'
-                                    enum:
-                                    - SHA256
-                                    - None
-                                    type: string
-                                  credentialsRef:
-                                    description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
-                                      and, for temporary credentials, AWS_SESSION_TOKEN.
-
-
-                                      If omitted, pods use the cloud identity of serviceAccountName or of their
-                                      node.'
-                                    properties:
-                                      name:
-                                        description: Name of the object.
-                                        maxLength: 253
-                                        minLength: 1
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  endpoint:
-                                    description: URL of an S3-compatible service, such as https://s3.example:9000.
-                                      Omit for Amazon S3.
-                                    maxLength: 512
-                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                    type: string
-                                  kmsKeyID:
-                                    description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
-                                      the store chooses the key.
-                                    maxLength: 512
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9:/_.-]+$
-                                    type: string
-                                  pathStyle:
-                                    default: true
-                                    description: Whether to put the bucket name in the request path, which all servers
-                                      support, instead of the host name.
-                                    type: boolean
-                                  prefix:
-                                    default: ''
-                                    description: Prefix for object names, such as tenant-a/.
-                                    maxLength: 256
-                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                    type: string
-                                  proxyURL:
-                                    description: 'URL of the HTTP proxy through which pods reach the store, such
-                                      as http://proxy.example:3128.
-
-
-                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
-                                      USER:PASSWORD to credentialsRef.'
-                                    maxLength: 300
-                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                    type: string
-                                  region:
-                                    default: us-east-1
-                                    description: The bucket's region.
-                                    maxLength: 63
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9-]+$
-                                    type: string
-                                  serverSideEncryption:
-                                    description: Encryption that uploads request from the store. If omitted, the
-                                      default of the bucket applies.
-                                    enum:
-                                    - AES256
-                                    - aws:kms
-                                    - aws:kms:dsse
-                                    type: string
-                                  serviceAccountName:
-                                    description: ServiceAccount that provides the cloud identity for accessing the
-                                      store. It needs no RBAC permissions.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                  storageClass:
-                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                      NEARLINE or Cool.
-
-
-                                      Defaults to that of the store. The class must allow reads at any time.'
-                                    maxLength: 63
-                                    minLength: 1
-                                    pattern: ^[A-Za-z0-9_-]+$
-                                    type: string
-                                required:
-                                - bucket
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .pathStyle
-                                  message: must be true if endpoint is an IP address
-                                  rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
-                                - fieldPath: .kmsKeyID
-                                  message: requires serverSideEncryption aws:kms or aws:kms:dsse
-                                  rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
-                                    != ''AES256'''
-                                - fieldPath: .caRef
-                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
-                                    https:// endpoint, or omit caRef
-                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                - fieldPath: .storageClass
-                                  message: must not be an archive class, whose objects can be neither verified nor
-                                    restored without a retrieval request
-                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
-                                    ''DEEP_ARCHIVE''])'
-                              volume:
-                                description: A PersistentVolumeClaim in the same namespace.
-                                properties:
-                                  claimName:
-                                    description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient,
-                                      because a restore mounts it in only one pod.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                  path:
-                                    default: ''
-                                    description: Directory on the volume. It is created if it does not exist.
-                                    maxLength: 256
-                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
-                                    type: string
-                                required:
-                                - claimName
-                                type: object
-                            type: object
-                            x-kubernetes-validations:
-                            - message: must specify exactly one of s3, gcs, azure or volume
-                              rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
-                                isSet)'
-                        required:
-                        - store
-                        type: object
-                        x-kubernetes-validations:
-                        - message: must specify exactly one of name or snapshot
-                          rule: '!has(self.name) || !has(self.snapshot)'
-                      scheduleRef:
-                        description: An EtcdBackupSchedule in the same namespace. It requires spec.bootstrap.recoveryTarget.
-                        properties:
-                          name:
-                            description: Name of the object.
-                            maxLength: 253
-                            minLength: 1
-                            type: string
-                        required:
-                        - name
-                        type: object
-                    type: object
-                    x-kubernetes-validations:
-                    - message: must specify exactly one of location, backupRef or scheduleRef
-                      rule: '[has(self.location), has(self.backupRef), has(self.scheduleRef)].exists_one(isSet,
-                        isSet)'
-                  recoveryTarget:
-                    description: Point in time to recover, from the segments of a schedule with spec.continuous.
-                      Immutable after bootstrap.
-                    properties:
-                      latest:
-                        description: Set to true to recover all writes that were recorded.
-                        type: boolean
+                          With time or revision, the recovery starts from this backup and adds the writes that were
+                          recorded after it.'
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                        type: string
                       revision:
                         description: Recover all writes up to and including this etcd revision.
                         maximum: 9007199254740992
                         minimum: 1
                         type: integer
+                      scheduleRef:
+                        description: An EtcdBackupSchedule in the same namespace, whose store has the data.
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      snapshot:
+                        description: A snapshot file in store to import, instead of a backup that this operator
+                          created.
+                        properties:
+                          allowMissingChecksum:
+                            default: false
+                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
+                              the checksum that ends a snapshot.
+
+
+                              Such a copy can lack the member''s latest writes, and damage to its keys and values
+                              cannot be detected.'
+                            type: boolean
+                          path:
+                            description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
+                              content determines the format.'
+                            maxLength: 253
+                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            type: string
+                          sha256:
+                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                              Any other file is rejected.
+                            maxLength: 64
+                            pattern: ^[0-9A-Fa-f]{64}$
+                            type: string
+                        required:
+                        - path
+                        type: object
+                      store:
+                        description: Storage that has the data, for example that of another Kubernetes cluster.
+                        properties:
+                          azure:
+                            description: Azure Blob Storage.
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 24
+                                minLength: 3
+                                pattern: ^[a-z0-9]+$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              container:
+                                description: Name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 3
+                                pattern: ^[a-z0-9][a-z0-9-]*$
+                                type: string
+                              credentialsRef:
+                                description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
+                                  and AZURE_TENANT_ID.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                type: string
+                              prefix:
+                                default: ''
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                          gcs:
+                            description: Google Cloud Storage.
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              credentialsRef:
+                                description: 'Secret with a Google service account key in credentials.json.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              prefix:
+                                default: ''
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          s3:
+                            description: Amazon S3 or an S3-compatible service.
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                type: string
+                              caRef:
+                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                  Not needed for a publicly trusted CA.
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              checksum:
+                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                                  services reject it.
+
+
+                                  If omitted, an upload has the header, and is repeated without it if the store
+                                  rejects the request.'
+                                enum:
+                                - SHA256
+                                - None
+                                type: string
+                              credentialsRef:
+                                description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
+                                  for temporary credentials, AWS_SESSION_TOKEN.
+
+
+                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                                properties:
+                                  name:
+                                    description: Name of the object.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                              endpoint:
+                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                                  for Amazon S3.
+                                maxLength: 512
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                type: string
+                              kmsKeyID:
+                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                  the store chooses the key.
+                                maxLength: 512
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9:/_.-]+$
+                                type: string
+                              pathStyle:
+                                default: true
+                                description: Whether to put the bucket name in the request path, which all servers
+                                  support, instead of the host name.
+                                type: boolean
+                              prefix:
+                                default: ''
+                                description: Prefix for object names, such as tenant-a/.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                type: string
+                              proxyURL:
+                                description: 'URL of the HTTP proxy through which pods reach the store, such as
+                                  http://proxy.example:3128.
+
+
+                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                                  to credentialsRef.'
+                                maxLength: 300
+                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                type: string
+                              region:
+                                default: us-east-1
+                                description: The bucket's region.
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9-]+$
+                                type: string
+                              serverSideEncryption:
+                                description: Encryption that uploads request from the store. If omitted, the default
+                                  of the bucket applies.
+                                enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                                type: string
+                              serviceAccountName:
+                                description: ServiceAccount that provides the cloud identity for accessing the store.
+                                  It needs no RBAC permissions.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              storageClass:
+                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                  NEARLINE or Cool.
+
+
+                                  Defaults to that of the store. The class must allow reads at any time.'
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z0-9_-]+$
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .pathStyle
+                              message: must be true if endpoint is an IP address
+                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
+                          volume:
+                            description: A PersistentVolumeClaim in the same namespace.
+                            properties:
+                              claimName:
+                                description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                  a restore mounts it in only one pod.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              path:
+                                default: ''
+                                description: Directory on the volume. It is created if it does not exist.
+                                maxLength: 256
+                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: must specify exactly one of s3, gcs, azure or volume
+                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                            isSet)'
                       time:
-                        description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                        description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                          continuous backup.
                         format: date-time
                         maxLength: 64
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: must specify exactly one of time, revision or latest
-                      rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
-                    - fieldPath: .latest
-                      message: must be true or omitted
-                      rule: '!has(self.latest) || self.latest'
+                    - message: must specify exactly one of backupRef, scheduleRef or store
+                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                    - fieldPath: .backupRef
+                      message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                        or store
+                      rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                    - fieldPath: .snapshot
+                      message: requires store, which says where the file is. Use it instead of backupRef or scheduleRef
+                      rule: '!has(self.snapshot) || has(self.store)'
+                    - fieldPath: .snapshot
+                      message: cannot be combined with name, time or revision, because a file is imported as it
+                        is. Remove those fields
+                      rule: '!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                    - fieldPath: .revision
+                      message: cannot be combined with time. Remove one of them
+                      rule: '!has(self.time) || !has(self.revision)'
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .decryption
                   message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name the
                     backup
                   rule: '!has(self.decryption) || has(self.from)'
-                - fieldPath: .from.location
-                  message: must specify exactly one of name or snapshot
-                  rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.location) || has(self.from.location.name)
-                    || has(self.from.location.snapshot)
-                - fieldPath: .from.scheduleRef
-                  message: requires spec.bootstrap.recoveryTarget. To start from one of the schedule's backups,
-                    use backupRef
-                  rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.scheduleRef)
-                - fieldPath: .recoveryTarget
-                  message: requires spec.bootstrap.from with a schedule, a store, or a backup of a schedule
-                  rule: '!has(self.recoveryTarget) || has(self.from) && (!has(self.from.location) || !has(self.from.location.snapshot))'
               clients:
                 description: 'Applications that each receive a client certificate in a Secret, in this namespace
                   and in others that opt in.
@@ -6133,9 +6109,7 @@ spec:
           message: is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore
           rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))
             == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from)) && (!has(self.spec.bootstrap) ||
-            !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from && has(self.spec.bootstrap.recoveryTarget)
-            == has(oldSelf.spec.bootstrap.recoveryTarget) && (!has(self.spec.bootstrap.recoveryTarget) || self.spec.bootstrap.recoveryTarget
-            == oldSelf.spec.bootstrap.recoveryTarget))'
+            !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)'
     served: true
     storage: true
     subresources:
@@ -6255,11 +6229,11 @@ spec:
                 - identityRef
                 type: object
               from:
-                description: Backup to read. It must have data of this cluster, or of one that the cluster was restored
+                description: Data to read. It must be from this cluster, or from one that the cluster was restored
                   from. Immutable.
                 properties:
                   backupRef:
-                    description: An EtcdBackup in the same namespace.
+                    description: An EtcdBackup in the same namespace. The restore waits until it exists and is Completed.
                     properties:
                       name:
                         description: Name of the object.
@@ -6269,409 +6243,403 @@ spec:
                     required:
                     - name
                     type: object
-                  location:
-                    description: Location of a stored backup, for example from another Kubernetes cluster, or of
-                      a snapshot file to import.
+                  name:
+                    description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
+
+
+                      With time or revision, the recovery starts from this backup and adds the writes that were
+                      recorded after it.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                    type: string
+                  revision:
+                    description: Recover all writes up to and including this etcd revision.
+                    maximum: 9007199254740992
+                    minimum: 1
+                    type: integer
+                  scheduleRef:
+                    description: An EtcdBackupSchedule in the same namespace, whose store has the data.
                     properties:
-                      latest:
-                        description: 'Set to true, instead of name, to select the latest backup in the store when
-                          the restore starts.
-
-
-                          The restore fails if the store has backups of several clusters, or if the latest one may
-                          lack the data of earlier ones. Safety snapshots are not selected.'
-                        type: boolean
                       name:
-                        description: 'Name of the EtcdBackup that created the backup.
-
-
-                          The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
-                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
+                        description: Name of the object.
                         maxLength: 253
                         minLength: 1
-                        pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         type: string
-                      snapshot:
-                        description: A snapshot file to import, instead of a backup that this operator created.
+                    required:
+                    - name
+                    type: object
+                  snapshot:
+                    description: A snapshot file in store to import, instead of a backup that this operator created.
+                    properties:
+                      allowMissingChecksum:
+                        default: false
+                        description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks the
+                          checksum that ends a snapshot.
+
+
+                          Such a copy can lack the member''s latest writes, and damage to its keys and values cannot
+                          be detected.'
+                        type: boolean
+                      path:
+                        description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                          The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content
+                          determines the format.'
+                        maxLength: 253
+                        pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                        type: string
+                      sha256:
+                        description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                          Any other file is rejected.
+                        maxLength: 64
+                        pattern: ^[0-9A-Fa-f]{64}$
+                        type: string
+                    required:
+                    - path
+                    type: object
+                  store:
+                    description: Storage that has the data, for example that of another Kubernetes cluster.
+                    properties:
+                      azure:
+                        description: Azure Blob Storage.
                         properties:
-                          allowMissingChecksum:
-                            default: false
-                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
-                              the checksum that ends a snapshot.
-
-
-                              Such a copy can lack the member''s latest writes, and damage to its keys and values
-                              cannot be detected.'
-                            type: boolean
-                          path:
-                            description: 'Path of the file, relative to the store''s prefix or directory.
-
-
-                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
-                              content determines the format.'
-                            maxLength: 253
-                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 3
+                            pattern: ^[a-z0-9]+$
                             type: string
-                          sha256:
-                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
-                              Any other file is rejected.
-                            maxLength: 64
-                            pattern: ^[0-9A-Fa-f]{64}$
+                          caRef:
+                            description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                              needed for a publicly trusted CA.
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          container:
+                            description: Name of the container, which must exist.
+                            maxLength: 63
+                            minLength: 3
+                            pattern: ^[a-z0-9][a-z0-9-]*$
+                            type: string
+                          credentialsRef:
+                            description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
+                              and AZURE_TENANT_ID.
+
+
+                              If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                            maxLength: 512
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            type: string
+                          prefix:
+                            default: ''
+                            description: Prefix for object names, such as tenant-a/.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                            type: string
+                          proxyURL:
+                            description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                              If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                              to credentialsRef.'
+                            maxLength: 300
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            type: string
+                          serviceAccountName:
+                            description: ServiceAccount that provides the cloud identity for accessing the store.
+                              It needs no RBAC permissions.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          storageClass:
+                            description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                              or Cool.
+
+
+                              Defaults to that of the store. The class must allow reads at any time.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
                             type: string
                         required:
-                        - path
-                        type: object
-                      store:
-                        description: Storage that contains the backup.
-                        properties:
-                          azure:
-                            description: Azure Blob Storage.
-                            properties:
-                              account:
-                                description: Name of the storage account.
-                                maxLength: 24
-                                minLength: 3
-                                pattern: ^[a-z0-9]+$
-                                type: string
-                              caRef:
-                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                  Not needed for a publicly trusted CA.
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              container:
-                                description: Name of the container, which must exist.
-                                maxLength: 63
-                                minLength: 3
-                                pattern: ^[a-z0-9][a-z0-9-]*$
-                                type: string
-                              credentialsRef:
-                                description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
-                                  and AZURE_TENANT_ID.
-
-
-                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              endpoint:
-                                description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
-                                maxLength: 512
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                type: string
-                              prefix:
-                                default: ''
-                                description: Prefix for object names, such as tenant-a/.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                type: string
-                              proxyURL:
-                                description: 'URL of the HTTP proxy through which pods reach the store, such as
-                                  http://proxy.example:3128.
-
-
-                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
-                                  to credentialsRef.'
-                                maxLength: 300
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                type: string
-                              serviceAccountName:
-                                description: ServiceAccount that provides the cloud identity for accessing the store.
-                                  It needs no RBAC permissions.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              storageClass:
-                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                  NEARLINE or Cool.
-
-
-                                  Defaults to that of the store. The class must allow reads at any time.'
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9_-]+$
-                                type: string
-                            required:
-                            - account
-                            - container
-                            type: object
-                            x-kubernetes-validations:
-                            - fieldPath: .caRef
-                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
-                                endpoint, or omit caRef
-                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                            - fieldPath: .storageClass
-                              message: must not be an archive class, whose objects can be neither verified nor restored
-                                without a retrieval request
-                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
-                          gcs:
-                            description: Google Cloud Storage.
-                            properties:
-                              bucket:
-                                description: Name of the bucket, which must exist.
-                                maxLength: 222
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                type: string
-                              caRef:
-                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                  Not needed for a publicly trusted CA.
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              credentialsRef:
-                                description: 'Secret with a Google service account key in credentials.json.
-
-
-                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              prefix:
-                                default: ''
-                                description: Prefix for object names, such as tenant-a/.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                type: string
-                              proxyURL:
-                                description: 'URL of the HTTP proxy through which pods reach the store, such as
-                                  http://proxy.example:3128.
-
-
-                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
-                                  to credentialsRef.'
-                                maxLength: 300
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                type: string
-                              serviceAccountName:
-                                description: ServiceAccount that provides the cloud identity for accessing the store.
-                                  It needs no RBAC permissions.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              storageClass:
-                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                  NEARLINE or Cool.
-
-
-                                  Defaults to that of the store. The class must allow reads at any time.'
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9_-]+$
-                                type: string
-                            required:
-                            - bucket
-                            type: object
-                          s3:
-                            description: Amazon S3 or an S3-compatible service.
-                            properties:
-                              bucket:
-                                description: Name of the bucket, which must exist.
-                                maxLength: 222
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                type: string
-                              caRef:
-                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                  Not needed for a publicly trusted CA.
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              checksum:
-                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
-                                  services reject it.
-
-
-                                  If omitted, an upload has the header, and is repeated without it if the store
-                                  rejects the request.'
-                                enum:
-                                - SHA256
-                                - None
-                                type: string
-                              credentialsRef:
-                                description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
-                                  for temporary credentials, AWS_SESSION_TOKEN.
-
-
-                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              endpoint:
-                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                                  for Amazon S3.
-                                maxLength: 512
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                type: string
-                              kmsKeyID:
-                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
-                                  the store chooses the key.
-                                maxLength: 512
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9:/_.-]+$
-                                type: string
-                              pathStyle:
-                                default: true
-                                description: Whether to put the bucket name in the request path, which all servers
-                                  support, instead of the host name.
-                                type: boolean
-                              prefix:
-                                default: ''
-                                description: Prefix for object names, such as tenant-a/.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                type: string
-                              proxyURL:
-                                description: 'URL of the HTTP proxy through which pods reach the store, such as
-                                  http://proxy.example:3128.
-
-
-                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
-                                  to credentialsRef.'
-                                maxLength: 300
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                type: string
-                              region:
-                                default: us-east-1
-                                description: The bucket's region.
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9-]+$
-                                type: string
-                              serverSideEncryption:
-                                description: Encryption that uploads request from the store. If omitted, the default
-                                  of the bucket applies.
-                                enum:
-                                - AES256
-                                - aws:kms
-                                - aws:kms:dsse
-                                type: string
-                              serviceAccountName:
-                                description: ServiceAccount that provides the cloud identity for accessing the store.
-                                  It needs no RBAC permissions.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              storageClass:
-                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                  NEARLINE or Cool.
-
-
-                                  Defaults to that of the store. The class must allow reads at any time.'
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9_-]+$
-                                type: string
-                            required:
-                            - bucket
-                            type: object
-                            x-kubernetes-validations:
-                            - fieldPath: .pathStyle
-                              message: must be true if endpoint is an IP address
-                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
-                            - fieldPath: .kmsKeyID
-                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
-                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
-                                != ''AES256'''
-                            - fieldPath: .caRef
-                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
-                                endpoint, or omit caRef
-                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                            - fieldPath: .storageClass
-                              message: must not be an archive class, whose objects can be neither verified nor restored
-                                without a retrieval request
-                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
-                                ''DEEP_ARCHIVE''])'
-                          volume:
-                            description: A PersistentVolumeClaim in the same namespace.
-                            properties:
-                              claimName:
-                                description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
-                                  a restore mounts it in only one pod.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              path:
-                                default: ''
-                                description: Directory on the volume. It is created if it does not exist.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
-                                type: string
-                            required:
-                            - claimName
-                            type: object
+                        - account
+                        - container
                         type: object
                         x-kubernetes-validations:
-                        - message: must specify exactly one of s3, gcs, azure or volume
-                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
-                            isSet)'
-                    required:
-                    - store
+                        - fieldPath: .caRef
+                          message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                            endpoint, or omit caRef
+                          rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                        - fieldPath: .storageClass
+                          message: must not be an archive class, whose objects can be neither verified nor restored
+                            without a retrieval request
+                          rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                      gcs:
+                        description: Google Cloud Storage.
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          caRef:
+                            description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                              needed for a publicly trusted CA.
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          credentialsRef:
+                            description: 'Secret with a Google service account key in credentials.json.
+
+
+                              If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          prefix:
+                            default: ''
+                            description: Prefix for object names, such as tenant-a/.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                            type: string
+                          proxyURL:
+                            description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                              If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                              to credentialsRef.'
+                            maxLength: 300
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            type: string
+                          serviceAccountName:
+                            description: ServiceAccount that provides the cloud identity for accessing the store.
+                              It needs no RBAC permissions.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          storageClass:
+                            description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                              or Cool.
+
+
+                              Defaults to that of the store. The class must allow reads at any time.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      s3:
+                        description: Amazon S3 or an S3-compatible service.
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          caRef:
+                            description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                              needed for a publicly trusted CA.
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          checksum:
+                            description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                              services reject it.
+
+
+                              If omitted, an upload has the header, and is repeated without it if the store rejects
+                              the request.'
+                            enum:
+                            - SHA256
+                            - None
+                            type: string
+                          credentialsRef:
+                            description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for
+                              temporary credentials, AWS_SESSION_TOKEN.
+
+
+                              If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                              for Amazon S3.
+                            maxLength: 512
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            type: string
+                          kmsKeyID:
+                            description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted, the
+                              store chooses the key.
+                            maxLength: 512
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9:/_.-]+$
+                            type: string
+                          pathStyle:
+                            default: true
+                            description: Whether to put the bucket name in the request path, which all servers support,
+                              instead of the host name.
+                            type: boolean
+                          prefix:
+                            default: ''
+                            description: Prefix for object names, such as tenant-a/.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                            type: string
+                          proxyURL:
+                            description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                              If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                              to credentialsRef.'
+                            maxLength: 300
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            type: string
+                          region:
+                            default: us-east-1
+                            description: The bucket's region.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9-]+$
+                            type: string
+                          serverSideEncryption:
+                            description: Encryption that uploads request from the store. If omitted, the default
+                              of the bucket applies.
+                            enum:
+                            - AES256
+                            - aws:kms
+                            - aws:kms:dsse
+                            type: string
+                          serviceAccountName:
+                            description: ServiceAccount that provides the cloud identity for accessing the store.
+                              It needs no RBAC permissions.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          storageClass:
+                            description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                              or Cool.
+
+
+                              Defaults to that of the store. The class must allow reads at any time.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .pathStyle
+                          message: must be true if endpoint is an IP address
+                          rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                        - fieldPath: .kmsKeyID
+                          message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                          rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                            != ''AES256'''
+                        - fieldPath: .caRef
+                          message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                            endpoint, or omit caRef
+                          rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                        - fieldPath: .storageClass
+                          message: must not be an archive class, whose objects can be neither verified nor restored
+                            without a retrieval request
+                          rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'', ''DEEP_ARCHIVE''])'
+                      volume:
+                        description: A PersistentVolumeClaim in the same namespace.
+                        properties:
+                          claimName:
+                            description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                              a restore mounts it in only one pod.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          path:
+                            default: ''
+                            description: Directory on the volume. It is created if it does not exist.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: must specify exactly one of name, snapshot or latest
-                      rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
-                        <= 1'
-                    - fieldPath: .latest
-                      message: must be true or omitted
-                      rule: '!has(self.latest) || self.latest'
-                  scheduleRef:
-                    description: 'An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
-                      when the restore starts.
-
-
-                      The restore fails if that backup may lack the data of earlier ones, which the schedule lists
-                      in status.heldBackups.'
-                    properties:
-                      name:
-                        description: Name of the object.
-                        maxLength: 253
-                        minLength: 1
-                        type: string
-                    required:
-                    - name
-                    type: object
+                    - message: must specify exactly one of s3, gcs, azure or volume
+                      rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                        isSet)'
+                  time:
+                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
+                      backup.
+                    format: date-time
+                    maxLength: 64
+                    type: string
                 type: object
                 x-kubernetes-validations:
-                - message: must specify exactly one of backupRef, scheduleRef or location
-                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet, isSet)'
-                - message: 'is immutable: delete this object and create another'
+                - message: must specify exactly one of backupRef, scheduleRef or store
+                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                - fieldPath: .backupRef
+                  message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                    or store
+                  rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                - fieldPath: .snapshot
+                  message: requires store, which says where the file is. Use it instead of backupRef or scheduleRef
+                  rule: '!has(self.snapshot) || has(self.store)'
+                - fieldPath: .snapshot
+                  message: cannot be combined with name, time or revision, because a file is imported as it is.
+                    Remove those fields
+                  rule: '!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                - fieldPath: .revision
+                  message: cannot be combined with time. Remove one of them
+                  rule: '!has(self.time) || !has(self.revision)'
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: self == oldSelf
               keys:
                 description: The keys to restore. Keys with a lease, such as Events, are never restored. Immutable.
@@ -6731,31 +6699,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: self == oldSelf
-              recoveryTarget:
-                description: Point in time to read, as in an EtcdRestore. Immutable.
-                properties:
-                  latest:
-                    description: Set to true to recover all writes that were recorded.
-                    type: boolean
-                  revision:
-                    description: Recover all writes up to and including this etcd revision.
-                    maximum: 9007199254740992
-                    minimum: 1
-                    type: integer
-                  time:
-                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
-                    format: date-time
-                    maxLength: 64
-                    type: string
-                type: object
-                x-kubernetes-validations:
-                - message: must specify exactly one of time, revision or latest
-                  rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
-                - fieldPath: .latest
-                  message: must be true or omitted
-                  rule: '!has(self.latest) || self.latest'
-                - message: 'is immutable: delete this EtcdKeyRestore and create another'
-                  rule: self == oldSelf
               timeout:
                 default: 30m
                 description: Time from the creation of this object within which the writing must start. Immutable.
@@ -6773,20 +6716,9 @@ spec:
             - keys
             type: object
             x-kubernetes-validations:
-            - fieldPath: .recoveryTarget
-              message: 'is immutable: delete this object and create another'
-              rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
-            - fieldPath: .from.location
-              message: must specify exactly one of name, snapshot or latest
-              rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) || has(self.from.location.snapshot)
-                || has(self.from.location.latest)
-            - fieldPath: .recoveryTarget
-              message: cannot be combined with from.location.snapshot or from.location.latest
-              rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
-                && !has(self.from.location.latest)'
-            - fieldPath: .from.location.snapshot
-              message: 'is not supported: a snapshot file does not show which cluster it is from'
-              rule: '!has(self.from.location) || !has(self.from.location.snapshot)'
+            - fieldPath: .from.snapshot
+              message: 'is not supported: a snapshot file does not show which cluster it is from. Use an EtcdRestore'
+              rule: '!has(self.from.snapshot)'
             - fieldPath: .keys
               message: may have only a prefix if mode is Replace
               rule: self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)
@@ -6967,7 +6899,7 @@ spec:
 
 
                           The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
-                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
+                          is encrypted.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -8066,7 +7998,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
+        description: 'EtcdRestore restores a backup once, into an EtcdCluster.
 
 
           Deleting it before the members switch to the restored data cancels the restore. After that point, the
@@ -8127,10 +8059,11 @@ spec:
                 - identityRef
                 type: object
               from:
-                description: Backup to restore. Exactly one field must be set. Immutable.
+                description: Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is
+                  the latest. Immutable.
                 properties:
                   backupRef:
-                    description: An EtcdBackup in the same namespace.
+                    description: An EtcdBackup in the same namespace. The restore waits until it exists and is Completed.
                     properties:
                       name:
                         description: Name of the object.
@@ -8140,470 +8073,402 @@ spec:
                     required:
                     - name
                     type: object
-                  location:
-                    description: Location of a stored backup, for example from another Kubernetes cluster, or of
-                      a snapshot file to import.
-                    properties:
-                      latest:
-                        description: 'Set to true, instead of name, to select the latest backup in the store when
-                          the restore starts.
-
-
-                          The restore fails if the store has backups of several clusters, or if the latest one may
-                          lack the data of earlier ones. Safety snapshots are not selected.'
-                        type: boolean
-                      name:
-                        description: 'Name of the EtcdBackup that created the backup.
-
-
-                          The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
-                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
-                        maxLength: 253
-                        minLength: 1
-                        pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
-                        type: string
-                      snapshot:
-                        description: A snapshot file to import, instead of a backup that this operator created.
-                        properties:
-                          allowMissingChecksum:
-                            default: false
-                            description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks
-                              the checksum that ends a snapshot.
-
-
-                              Such a copy can lack the member''s latest writes, and damage to its keys and values
-                              cannot be detected.'
-                            type: boolean
-                          path:
-                            description: 'Path of the file, relative to the store''s prefix or directory.
-
-
-                              The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its
-                              content determines the format.'
-                            maxLength: 253
-                            pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
-                            type: string
-                          sha256:
-                            description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
-                              Any other file is rejected.
-                            maxLength: 64
-                            pattern: ^[0-9A-Fa-f]{64}$
-                            type: string
-                        required:
-                        - path
-                        type: object
-                      store:
-                        description: Storage that contains the backup.
-                        properties:
-                          azure:
-                            description: Azure Blob Storage.
-                            properties:
-                              account:
-                                description: Name of the storage account.
-                                maxLength: 24
-                                minLength: 3
-                                pattern: ^[a-z0-9]+$
-                                type: string
-                              caRef:
-                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                  Not needed for a publicly trusted CA.
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              container:
-                                description: Name of the container, which must exist.
-                                maxLength: 63
-                                minLength: 3
-                                pattern: ^[a-z0-9][a-z0-9-]*$
-                                type: string
-                              credentialsRef:
-                                description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
-                                  and AZURE_TENANT_ID.
-
-
-                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              endpoint:
-                                description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
-                                maxLength: 512
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                type: string
-                              prefix:
-                                default: ''
-                                description: Prefix for object names, such as tenant-a/.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                type: string
-                              proxyURL:
-                                description: 'URL of the HTTP proxy through which pods reach the store, such as
-                                  http://proxy.example:3128.
-
-
-                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
-                                  to credentialsRef.'
-                                maxLength: 300
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                type: string
-                              serviceAccountName:
-                                description: ServiceAccount that provides the cloud identity for accessing the store.
-                                  It needs no RBAC permissions.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              storageClass:
-                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                  NEARLINE or Cool.
-
-
-                                  Defaults to that of the store. The class must allow reads at any time.'
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9_-]+$
-                                type: string
-                            required:
-                            - account
-                            - container
-                            type: object
-                            x-kubernetes-validations:
-                            - fieldPath: .caRef
-                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
-                                endpoint, or omit caRef
-                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                            - fieldPath: .storageClass
-                              message: must not be an archive class, whose objects can be neither verified nor restored
-                                without a retrieval request
-                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
-                          gcs:
-                            description: Google Cloud Storage.
-                            properties:
-                              bucket:
-                                description: Name of the bucket, which must exist.
-                                maxLength: 222
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                type: string
-                              caRef:
-                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                  Not needed for a publicly trusted CA.
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              credentialsRef:
-                                description: 'Secret with a Google service account key in credentials.json.
-
-
-                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              prefix:
-                                default: ''
-                                description: Prefix for object names, such as tenant-a/.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                type: string
-                              proxyURL:
-                                description: 'URL of the HTTP proxy through which pods reach the store, such as
-                                  http://proxy.example:3128.
-
-
-                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
-                                  to credentialsRef.'
-                                maxLength: 300
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                type: string
-                              serviceAccountName:
-                                description: ServiceAccount that provides the cloud identity for accessing the store.
-                                  It needs no RBAC permissions.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              storageClass:
-                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                  NEARLINE or Cool.
-
-
-                                  Defaults to that of the store. The class must allow reads at any time.'
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9_-]+$
-                                type: string
-                            required:
-                            - bucket
-                            type: object
-                          s3:
-                            description: Amazon S3 or an S3-compatible service.
-                            properties:
-                              bucket:
-                                description: Name of the bucket, which must exist.
-                                maxLength: 222
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                type: string
-                              caRef:
-                                description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                  Not needed for a publicly trusted CA.
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              checksum:
-                                description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
-                                  services reject it.
-
-
-                                  If omitted, an upload has the header, and is repeated without it if the store
-                                  rejects the request.'
-                                enum:
-                                - SHA256
-                                - None
-                                type: string
-                              credentialsRef:
-                                description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and,
-                                  for temporary credentials, AWS_SESSION_TOKEN.
-
-
-                                  If omitted, pods use the cloud identity of serviceAccountName or of their node.'
-                                properties:
-                                  name:
-                                    description: Name of the object.
-                                    maxLength: 253
-                                    minLength: 1
-                                    type: string
-                                required:
-                                - name
-                                type: object
-                              endpoint:
-                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                                  for Amazon S3.
-                                maxLength: 512
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                type: string
-                              kmsKeyID:
-                                description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
-                                  the store chooses the key.
-                                maxLength: 512
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9:/_.-]+$
-                                type: string
-                              pathStyle:
-                                default: true
-                                description: Whether to put the bucket name in the request path, which all servers
-                                  support, instead of the host name.
-                                type: boolean
-                              prefix:
-                                default: ''
-                                description: Prefix for object names, such as tenant-a/.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                type: string
-                              proxyURL:
-                                description: 'URL of the HTTP proxy through which pods reach the store, such as
-                                  http://proxy.example:3128.
-
-
-                                  If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
-                                  to credentialsRef.'
-                                maxLength: 300
-                                pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                type: string
-                              region:
-                                default: us-east-1
-                                description: The bucket's region.
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9-]+$
-                                type: string
-                              serverSideEncryption:
-                                description: Encryption that uploads request from the store. If omitted, the default
-                                  of the bucket applies.
-                                enum:
-                                - AES256
-                                - aws:kms
-                                - aws:kms:dsse
-                                type: string
-                              serviceAccountName:
-                                description: ServiceAccount that provides the cloud identity for accessing the store.
-                                  It needs no RBAC permissions.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              storageClass:
-                                description: 'Storage class or access tier of new objects, such as STANDARD_IA,
-                                  NEARLINE or Cool.
-
-
-                                  Defaults to that of the store. The class must allow reads at any time.'
-                                maxLength: 63
-                                minLength: 1
-                                pattern: ^[A-Za-z0-9_-]+$
-                                type: string
-                            required:
-                            - bucket
-                            type: object
-                            x-kubernetes-validations:
-                            - fieldPath: .pathStyle
-                              message: must be true if endpoint is an IP address
-                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
-                            - fieldPath: .kmsKeyID
-                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
-                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
-                                != ''AES256'''
-                            - fieldPath: .caRef
-                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
-                                endpoint, or omit caRef
-                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                            - fieldPath: .storageClass
-                              message: must not be an archive class, whose objects can be neither verified nor restored
-                                without a retrieval request
-                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
-                                ''DEEP_ARCHIVE''])'
-                          volume:
-                            description: A PersistentVolumeClaim in the same namespace.
-                            properties:
-                              claimName:
-                                description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
-                                  a restore mounts it in only one pod.
-                                maxLength: 253
-                                minLength: 1
-                                type: string
-                              path:
-                                default: ''
-                                description: Directory on the volume. It is created if it does not exist.
-                                maxLength: 256
-                                pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
-                                type: string
-                            required:
-                            - claimName
-                            type: object
-                        type: object
-                        x-kubernetes-validations:
-                        - message: must specify exactly one of s3, gcs, azure or volume
-                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
-                            isSet)'
-                    required:
-                    - store
-                    type: object
-                    x-kubernetes-validations:
-                    - message: must specify exactly one of name, snapshot or latest
-                      rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
-                        <= 1'
-                    - fieldPath: .latest
-                      message: must be true or omitted
-                      rule: '!has(self.latest) || self.latest'
-                  scheduleRef:
-                    description: 'An EtcdBackupSchedule in the same namespace. Selects its latest successful backup
-                      when the restore starts.
-
-
-                      The restore fails if that backup may lack the data of earlier ones, which the schedule lists
-                      in status.heldBackups.'
-                    properties:
-                      name:
-                        description: Name of the object.
-                        maxLength: 253
-                        minLength: 1
-                        type: string
-                    required:
-                    - name
-                    type: object
-                type: object
-                x-kubernetes-validations:
-                - message: must specify exactly one of backupRef, scheduleRef or location
-                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet, isSet)'
-                - message: 'is immutable: delete this object and create another'
-                  rule: self == oldSelf
-              newCluster:
-                description: EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore
-                  does not delete it.
-                properties:
                   name:
-                    description: Name of the new EtcdCluster. Immutable.
-                    maxLength: 48
+                    description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
+
+
+                      With time or revision, the recovery starts from this backup and adds the writes that were
+                      recorded after it.'
+                    maxLength: 253
                     minLength: 1
-                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                     type: string
-                    x-kubernetes-validations:
-                    - message: 'is immutable: delete this EtcdRestore and create another'
-                      rule: self == oldSelf
-                  spec:
-                    description: 'Spec of the new EtcdCluster. If the spec is rejected, you can correct it here.
-                      Later, edit the EtcdCluster.
-
-
-                      The etcd minor version must be the same as that of the backup, or higher. The spec can have
-                      at most 128 KiB as JSON.'
-                    properties:
-                      bootstrap:
-                        description: 'Managed by the operator and cannot be set: use spec.from.'
-                        type: object
-                        x-kubernetes-preserve-unknown-fields: true
-                        x-kubernetes-validations:
-                        - message: 'is managed by the operator: use spec.from'
-                          rule: 'false'
-                    type: object
-                    x-kubernetes-preserve-unknown-fields: true
-                required:
-                - name
-                type: object
-              recoveryTarget:
-                description: 'Point in time to recover, from the segments of a schedule with spec.continuous. Immutable.
-
-
-                  With from.scheduleRef or only a store, the restore selects the backup to start from. The result
-                  is stored as a further backup, and status.source has the time and the revision that were reached.'
-                properties:
-                  latest:
-                    description: Set to true to recover all writes that were recorded.
-                    type: boolean
                   revision:
                     description: Recover all writes up to and including this etcd revision.
                     maximum: 9007199254740992
                     minimum: 1
                     type: integer
+                  scheduleRef:
+                    description: An EtcdBackupSchedule in the same namespace, whose store has the data.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  snapshot:
+                    description: A snapshot file in store to import, instead of a backup that this operator created.
+                    properties:
+                      allowMissingChecksum:
+                        default: false
+                        description: 'Whether to accept a copy of a member''s file member/snap/db, which lacks the
+                          checksum that ends a snapshot.
+
+
+                          Such a copy can lack the member''s latest writes, and damage to its keys and values cannot
+                          be detected.'
+                        type: boolean
+                      path:
+                        description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                          The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content
+                          determines the format.'
+                        maxLength: 253
+                        pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                        type: string
+                      sha256:
+                        description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                          Any other file is rejected.
+                        maxLength: 64
+                        pattern: ^[0-9A-Fa-f]{64}$
+                        type: string
+                    required:
+                    - path
+                    type: object
+                  store:
+                    description: Storage that has the data, for example that of another Kubernetes cluster.
+                    properties:
+                      azure:
+                        description: Azure Blob Storage.
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 3
+                            pattern: ^[a-z0-9]+$
+                            type: string
+                          caRef:
+                            description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                              needed for a publicly trusted CA.
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          container:
+                            description: Name of the container, which must exist.
+                            maxLength: 63
+                            minLength: 3
+                            pattern: ^[a-z0-9][a-z0-9-]*$
+                            type: string
+                          credentialsRef:
+                            description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET
+                              and AZURE_TENANT_ID.
+
+
+                              If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                            maxLength: 512
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            type: string
+                          prefix:
+                            default: ''
+                            description: Prefix for object names, such as tenant-a/.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                            type: string
+                          proxyURL:
+                            description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                              If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                              to credentialsRef.'
+                            maxLength: 300
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            type: string
+                          serviceAccountName:
+                            description: ServiceAccount that provides the cloud identity for accessing the store.
+                              It needs no RBAC permissions.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          storageClass:
+                            description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                              or Cool.
+
+
+                              Defaults to that of the store. The class must allow reads at any time.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .caRef
+                          message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                            endpoint, or omit caRef
+                          rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                        - fieldPath: .storageClass
+                          message: must not be an archive class, whose objects can be neither verified nor restored
+                            without a retrieval request
+                          rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                      gcs:
+                        description: Google Cloud Storage.
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          caRef:
+                            description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                              needed for a publicly trusted CA.
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          credentialsRef:
+                            description: 'Secret with a Google service account key in credentials.json.
+
+
+                              If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          prefix:
+                            default: ''
+                            description: Prefix for object names, such as tenant-a/.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                            type: string
+                          proxyURL:
+                            description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                              If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                              to credentialsRef.'
+                            maxLength: 300
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            type: string
+                          serviceAccountName:
+                            description: ServiceAccount that provides the cloud identity for accessing the store.
+                              It needs no RBAC permissions.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          storageClass:
+                            description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                              or Cool.
+
+
+                              Defaults to that of the store. The class must allow reads at any time.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      s3:
+                        description: Amazon S3 or an S3-compatible service.
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            type: string
+                          caRef:
+                            description: Secret with the CA certificate of the server or the proxy in ca.crt. Not
+                              needed for a publicly trusted CA.
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          checksum:
+                            description: 'Checksum header of uploads. Object Lock requires it, and some S3-compatible
+                              services reject it.
+
+
+                              If omitted, an upload has the header, and is repeated without it if the store rejects
+                              the request.'
+                            enum:
+                            - SHA256
+                            - None
+                            type: string
+                          credentialsRef:
+                            description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for
+                              temporary credentials, AWS_SESSION_TOKEN.
+
+
+                              If omitted, pods use the cloud identity of serviceAccountName or of their node.'
+                            properties:
+                              name:
+                                description: Name of the object.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          endpoint:
+                            description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                              for Amazon S3.
+                            maxLength: 512
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            type: string
+                          kmsKeyID:
+                            description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted, the
+                              store chooses the key.
+                            maxLength: 512
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9:/_.-]+$
+                            type: string
+                          pathStyle:
+                            default: true
+                            description: Whether to put the bucket name in the request path, which all servers support,
+                              instead of the host name.
+                            type: boolean
+                          prefix:
+                            default: ''
+                            description: Prefix for object names, such as tenant-a/.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                            type: string
+                          proxyURL:
+                            description: 'URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+
+                              If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD
+                              to credentialsRef.'
+                            maxLength: 300
+                            pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            type: string
+                          region:
+                            default: us-east-1
+                            description: The bucket's region.
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9-]+$
+                            type: string
+                          serverSideEncryption:
+                            description: Encryption that uploads request from the store. If omitted, the default
+                              of the bucket applies.
+                            enum:
+                            - AES256
+                            - aws:kms
+                            - aws:kms:dsse
+                            type: string
+                          serviceAccountName:
+                            description: ServiceAccount that provides the cloud identity for accessing the store.
+                              It needs no RBAC permissions.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          storageClass:
+                            description: 'Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE
+                              or Cool.
+
+
+                              Defaults to that of the store. The class must allow reads at any time.'
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .pathStyle
+                          message: must be true if endpoint is an IP address
+                          rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                        - fieldPath: .kmsKeyID
+                          message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                          rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                            != ''AES256'''
+                        - fieldPath: .caRef
+                          message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                            endpoint, or omit caRef
+                          rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                        - fieldPath: .storageClass
+                          message: must not be an archive class, whose objects can be neither verified nor restored
+                            without a retrieval request
+                          rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'', ''DEEP_ARCHIVE''])'
+                      volume:
+                        description: A PersistentVolumeClaim in the same namespace.
+                        properties:
+                          claimName:
+                            description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                              a restore mounts it in only one pod.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          path:
+                            default: ''
+                            description: Directory on the volume. It is created if it does not exist.
+                            maxLength: 256
+                            pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                            type: string
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: must specify exactly one of s3, gcs, azure or volume
+                      rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                        isSet)'
                   time:
-                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
+                      backup.
                     format: date-time
                     maxLength: 64
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: must specify exactly one of time, revision or latest
-                  rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
-                - fieldPath: .latest
-                  message: must be true or omitted
-                  rule: '!has(self.latest) || self.latest'
+                - message: must specify exactly one of backupRef, scheduleRef or store
+                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                - fieldPath: .backupRef
+                  message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                    or store
+                  rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                - fieldPath: .snapshot
+                  message: requires store, which says where the file is. Use it instead of backupRef or scheduleRef
+                  rule: '!has(self.snapshot) || has(self.store)'
+                - fieldPath: .snapshot
+                  message: cannot be combined with name, time or revision, because a file is imported as it is.
+                    Remove those fields
+                  rule: '!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                - fieldPath: .revision
+                  message: cannot be combined with time. Remove one of them
+                  rule: '!has(self.time) || !has(self.revision)'
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: self == oldSelf
               rollback:
@@ -8613,8 +8478,8 @@ spec:
               safetySnapshot:
                 default: true
                 description: 'Whether to back up the current data to the same store first. If that snapshot cannot
-                  be taken, change this field to false to continue. It does not apply to newCluster, or to a cluster
-                  in which every member has lost its data.
+                  be taken, change this field to false to continue. It does not apply to a cluster in which every
+                  member has lost its data.
 
 
                   If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the
@@ -8629,8 +8494,7 @@ spec:
 
                   If the members have not switched to the requested data by then, the request fails and changes
                   no data. The time includes the safety snapshot and the download, so raise it for a large database.
-                  With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply to
-                  the restore of an EtcdMigration.'
+                  It does not apply to the restore of an EtcdMigration.'
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -8640,27 +8504,9 @@ spec:
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: self == oldSelf
             required:
+            - clusterRef
             - from
             type: object
-            x-kubernetes-validations:
-            - message: must specify exactly one of clusterRef or newCluster
-              rule: '[has(self.clusterRef), has(self.newCluster)].exists_one(isSet, isSet)'
-            - message: 'is immutable: delete this EtcdRestore and create another'
-              rule: has(self.clusterRef) == has(oldSelf.clusterRef)
-            - fieldPath: .recoveryTarget
-              message: 'is immutable: delete this object and create another'
-              rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
-            - fieldPath: .from.location
-              message: must specify exactly one of name, snapshot or latest
-              rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) || has(self.from.location.snapshot)
-                || has(self.from.location.latest)
-            - fieldPath: .recoveryTarget
-              message: cannot be combined with from.location.snapshot or from.location.latest
-              rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
-                && !has(self.from.location.latest)'
-            - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To undo
-                the restore, delete the EtcdCluster'
-              rule: '!has(self.newCluster) || !self.rollback'
           status:
             description: Observed state of the restore.
             properties:
@@ -8807,7 +8653,7 @@ spec:
 
 
                           The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup
-                          is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.'
+                          is encrypted.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -9194,10 +9040,6 @@ spec:
         x-kubernetes-validations:
         - message: 'metadata.name must have at most 42 characters: the safety snapshot is named after it'
           rule: size(self.metadata.name) <= 42
-        - fieldPath: .spec.newCluster.spec
-          message: has no effect after the EtcdCluster was created. Edit the EtcdCluster instead
-          rule: '!has(self.spec.newCluster) || !has(oldSelf.spec.newCluster) || !has(oldSelf.status) || !has(oldSelf.status.phase)
-            || oldSelf.status.phase == ''Pending'' || self.spec.newCluster == oldSelf.spec.newCluster'
     served: true
     storage: true
     subresources:
@@ -9226,7 +9068,6 @@ rules:
   resources:
   - etcdclusters
   verbs:
-  - create
   - patch
 - apiGroups:
   - externaletcd.io

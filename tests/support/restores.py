@@ -12,7 +12,6 @@ from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.store_pod import StoreRun, StoreTask
-from etcd_operator.core.kube.names import CREATED_BY_RESTORE
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 from support.helpers import status_with_sidecar
@@ -23,8 +22,6 @@ LOCATION = BackupLocation.model_validate({"store": {"s3": {"bucket": "etcd"}}, "
 SOURCE = RestoreSource(location=LOCATION, etcd_version="3.7.3", revision=7, snapshot_bytes=24 * 2**20)
 #: Request IDs of `manifest()`. They are literals because IDs are stored and must not change between releases.
 REQUEST_ID = "back-932f16eb"
-NEW_CLUSTER_REQUEST_ID = "back-34e03593"
-NEW_CLUSTER: dict[str, Any] = {"name": "b", "spec": {"members": 1}}
 
 
 def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:
@@ -32,10 +29,7 @@ def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, 
     for_migration = spec.pop("for_migration", False)
     if status and for_migration:
         status = {"forMigration": True, **status}
-    defaults = {
-        "from": {"backupRef": {"name": LOCATION.name}},
-        **({} if "newCluster" in spec else {"clusterRef": {"name": "a"}}),
-    }
+    defaults = {"from": {"backupRef": {"name": LOCATION.name}}, "clusterRef": {"name": "a"}}
     metadata = {"name": "back", "namespace": "ns", "uid": "u-back", "generation": 1, "resourceVersion": "1"}
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
@@ -58,7 +52,6 @@ def cluster(
     since: str = LONG_AGO,
     bootstrapped: bool = True,
     version: str = "3.7.3",
-    created_by: str = "",
     members: list[dict[str, Any]] | None = None,
 ) -> EtcdCluster:
     """Build an EtcdCluster. `state` is the state of the restore with ID `of`; `request` sets the restore annotation."""
@@ -86,7 +79,7 @@ def cluster(
             "message": "Cluster progress.",
             "since": "2026-11-21T08:59:00Z",
         }
-    annotations = {CREATED_BY_RESTORE: created_by} if created_by else {}
+    annotations = {}
     if request is not None:
         annotations[RESTORE_ANNOTATION] = RestoreRequest.model_validate(
             {"id": of, "reason": failure, **request}

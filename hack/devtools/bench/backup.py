@@ -255,7 +255,7 @@ def _peak_memory(cluster: kube.Cluster) -> int:
 
 def _time_restore(cluster: kube.Cluster, store: kube.Manifest) -> tuple[dict[str, float], float]:
     """Restore the backup while clients use the proxies. Return the seconds of each phase, and of the write gap."""
-    source = {"location": {"store": store, "name": NAME}}
+    source = {"store": store, "name": NAME}
     spec = {"clusterRef": {"name": NAME}, "from": source, "safetySnapshot": False}
     proxies = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME, application="etcd-proxy").read()
     writers = Writers(

@@ -28,7 +28,8 @@ from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.continuous import Continuous, RecoveryTarget
+from etcd_operator.api.continuous import Continuous
+from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.client import EtcdClient, open_channel
 from etcd_operator.clients.etcd.keyspace import read_pages
@@ -187,7 +188,7 @@ class _Replays:
     def run(self, revision: int) -> tuple[str, float]:
         """Return the name of the result, and the seconds that the last container took."""
         spec, name = self.source.spec, f"replay-{revision}"
-        task = recovery_run(self.source, self.origin, RecoveryTarget(revision=revision), None, spec, spec.version).task
+        task = recovery_run(self.source, self.origin, Source(revision=revision), None, spec, spec.version).task
         assert isinstance(task, ReplayPod)
         assert self.source.status.agent is not None
         pod = task.build_pod(self.source.status.agent.image, {})
@@ -260,9 +261,11 @@ def _measure_disaster(cluster: kube.Cluster, endpoint: Endpoint, server: S3Serve
         lambda pods: not pods, "pods", NAMESPACE, labels=f"{PURPOSE_LABEL}={Purpose.RECORDER}", what="no recorder"
     )
     server.start()
-    spec = {"newCluster": {"name": "recovered", "spec": {"members": 1}}, "recoveryTarget": {"latest": True}}
+    target = {"apiVersion": API_VERSION, "kind": "EtcdCluster", "metadata": {"name": "recovered"}}
+    cluster.apply({**target, "spec": {"members": 1}}, namespace=NAMESPACE)
     head = {"apiVersion": API_VERSION, "kind": "EtcdRestore", "metadata": {"name": NAME}}
-    cluster.apply({**head, "spec": {**spec, "from": {"location": {"store": store}}}}, namespace=NAMESPACE)
+    spec = {"clusterRef": {"name": "recovered"}, "from": {"store": store}, "safetySnapshot": False}
+    cluster.apply({**head, "spec": spec}, namespace=NAMESPACE)
     status = cluster.wait_for_one(
         lambda raw: raw.get("status", {}).get("phase") in ("Completed", "Failed"),
         "etcdrestores",

@@ -18,7 +18,6 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.cel import duration_between, immutable
 from etcd_operator.api.cluster.access import NamespaceName
-from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
@@ -26,11 +25,10 @@ from etcd_operator.api.restore import (
     DEFAULT_RESTORE_TIMEOUT,
     MAX_RESTORE_TIMEOUT,
     RESTORE_NAME_RULE,
-    SOURCE_RULES,
     EtcdRestore,
-    RestoreFrom,
     RestoreSource,
 )
+from etcd_operator.api.source import Source
 from etcd_operator.api.units import Duration
 
 KeyRestoreMode = Literal["Missing", "Replace"]
@@ -74,11 +72,10 @@ class EtcdKeyRestoreSpec(ApiModel):
     """Desired state of the key restore."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
-        *SOURCE_RULES,
         Rule(
-            "!has(self.from.location) || !has(self.from.location.snapshot)",
-            "is not supported: a snapshot file does not show which cluster it is from",
-            field_path=".from.location.snapshot",
+            "!has(self.from.snapshot)",
+            "is not supported: a snapshot file does not show which cluster it is from. Use an EtcdRestore",
+            field_path=".from.snapshot",
         ),
         Rule(
             "self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)",
@@ -89,10 +86,8 @@ class EtcdKeyRestoreSpec(ApiModel):
 
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to write to. It keeps running. Immutable."""
-    from_: Annotated[RestoreFrom, Field(alias="from")]
-    """Backup to read. It must have data of this cluster, or of one that the cluster was restored from. Immutable."""
-    recovery_target: Annotated[RecoveryTarget, _IMMUTABLE] | None = None
-    """Point in time to read, as in an EtcdRestore. Immutable."""
+    from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
+    """Data to read. It must be from this cluster, or from one that the cluster was restored from. Immutable."""
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires."""
     keys: KeySelection
@@ -207,5 +202,5 @@ class EtcdKeyRestore(CustomResource):
         return self.status.phase in ("Completed", "Failed")
 
 
-#: The kinds that select a backup with `spec.from` and `spec.recoveryTarget`.
+#: The kinds that select a backup with `spec.from`.
 AnyRestore = EtcdRestore | EtcdKeyRestore

@@ -54,8 +54,6 @@ class FreeFormLimit:
 #: copies of spec.podTemplate and spec.options.extra, and must still fit in the 256 KiB allowed for annotations.
 POD_TEMPLATE_LIMIT = FreeFormLimit(max_bytes=32 * 1024, max_values=2000)
 EXTRA_OPTIONS_LIMIT = FreeFormLimit(max_bytes=16 * 1024, max_values=500)
-#: Enough for three pod templates and the other fields.
-NEW_CLUSTER_SPEC_LIMIT = FreeFormLimit(max_bytes=128 * 1024, max_values=8000, max_depth=28)
 
 
 def string_map_schema(*, max_value_length: int) -> dict[str, Any]:

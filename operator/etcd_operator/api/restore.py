@@ -1,9 +1,9 @@
 """The EtcdRestore resource, from which `crds/etcdrestores.yaml` is generated."""
 
 import hashlib
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Annotated, ClassVar, Literal
 
-from pydantic import BeforeValidator, Field, WithJsonSchema
+from pydantic import Field
 
 from etcd_operator.api.base import (
     AGE_COLUMN,
@@ -17,16 +17,14 @@ from etcd_operator.api.base import (
     Rule,
     Time,
 )
-from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
-from etcd_operator.api.continuous import RecoveryTarget
+from etcd_operator.api.cel import duration_between, immutable
 from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
-from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, LongText, ShortText, Truncated
+from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
-from etcd_operator.api.store import BackupLocation, RestoreLocation
+from etcd_operator.api.source import Source
+from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Duration, Quantity
 
-#: Same constraints as the name of an EtcdCluster, from which Service names are derived.
-_CLUSTER_NAME = Field(min_length=1, max_length=48, pattern="^[a-z]([-a-z0-9]*[a-z0-9])?$")
 #: The names of the safety snapshot and its Job are derived from the name of the EtcdRestore.
 MAX_RESTORE_NAME_LENGTH = 42
 
@@ -39,109 +37,27 @@ FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
 DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT = Duration("30m"), Duration("24h")
 
-_IMMUTABLE_SOURCE = immutable("delete this object and create another")
-#: Rules for a spec with the fields `from` and `recoveryTarget`.
-SOURCE_RULES = (
-    Rule("has(self.recoveryTarget) == has(oldSelf.recoveryTarget)", _IMMUTABLE_SOURCE.message, ".recoveryTarget"),
-    Rule(
-        "has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name)"
-        " || has(self.from.location.snapshot) || has(self.from.location.latest)",
-        "must specify exactly one of name, snapshot or latest",
-        field_path=".from.location",
-    ),
-    Rule(
-        "!has(self.recoveryTarget) || !has(self.from.location)"
-        " || !has(self.from.location.snapshot) && !has(self.from.location.latest)",
-        "cannot be combined with from.location.snapshot or from.location.latest",
-        field_path=".recoveryTarget",
-    ),
-)
 RESTORE_NAME_RULE = Rule(
     f"size(self.metadata.name) <= {MAX_RESTORE_NAME_LENGTH}",
     f"metadata.name must have at most {MAX_RESTORE_NAME_LENGTH} characters: the safety snapshot is named after it",
 )
 
-#: Accepts any field except `bootstrap`. The API server validates the others when the EtcdCluster is created.
-_NEW_CLUSTER_SPEC_SCHEMA = {
-    "type": "object",
-    "x-kubernetes-preserve-unknown-fields": True,
-    "properties": {
-        "bootstrap": {
-            "description": "Managed by the operator and cannot be set: use spec.from.",
-            "type": "object",
-            "x-kubernetes-validations": [{"rule": "false", "message": "is managed by the operator: use spec.from"}],
-        }
-    },
-}
-
-
-class NewCluster(ApiModel):
-    """An EtcdCluster to create from the backup."""
-
-    name: Annotated[str, _CLUSTER_NAME, _IMMUTABLE]
-    """Name of the new EtcdCluster. Immutable."""
-    spec: Annotated[
-        dict[str, Any], BeforeValidator(NEW_CLUSTER_SPEC_LIMIT.apply), WithJsonSchema(_NEW_CLUSTER_SPEC_SCHEMA)
-    ] = Field(default_factory=dict)
-    """Spec of the new EtcdCluster. If the spec is rejected, you can correct it here. Later, edit the EtcdCluster.
-
-    The etcd minor version must be the same as that of the backup, or higher. The spec can have at most 128 KiB as JSON.
-    """
-
-
-class RestoreFrom(ApiModel):
-    """Backup to restore. Exactly one field must be set."""
-
-    rules: ClassVar[tuple[Rule, ...]] = (
-        exactly_one_of("backupRef", "scheduleRef", "location"),
-        _IMMUTABLE_SOURCE,
-    )
-
-    backup_ref: LocalObjectReference | None = None
-    """An EtcdBackup in the same namespace."""
-    schedule_ref: LocalObjectReference | None = None
-    """An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts.
-
-    The restore fails if that backup may lack the data of earlier ones, which the schedule lists in status.heldBackups.
-    """
-    location: RestoreLocation | None = None
-    """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
-
 
 class EtcdRestoreSpec(ApiModel):
     """Desired state of the restore."""
 
-    rules: ClassVar[tuple[Rule, ...]] = (
-        exactly_one_of("clusterRef", "newCluster"),
-        Rule("has(self.clusterRef) == has(oldSelf.clusterRef)", _IMMUTABLE.message),
-        *SOURCE_RULES,
-        Rule(
-            "!has(self.newCluster) || !self.rollback",
-            "rollback must be false if newCluster is set: a new cluster has no previous data. To undo the restore, "
-            "delete the EtcdCluster",
-        ),
-    )
-
-    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE] | None = None
+    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
     Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost.
     """
-    new_cluster: NewCluster | None = None
-    """EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore does not delete it."""
-    from_: Annotated[RestoreFrom, Field(alias="from")]
-    """Backup to restore. Exactly one field must be set. Immutable."""
-    recovery_target: Annotated[RecoveryTarget, _IMMUTABLE] | None = None
-    """Point in time to recover, from the segments of a schedule with spec.continuous. Immutable.
-
-    With from.scheduleRef or only a store, the restore selects the backup to start from. The result is stored as a
-    further backup, and status.source has the time and the revision that were reached.
-    """
+    from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
+    """Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is the latest. Immutable."""
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
     """Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field
-    to false to continue. It does not apply to newCluster, or to a cluster in which every member has lost its data.
+    to false to continue. It does not apply to a cluster in which every member has lost its data.
 
     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients.
     Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If
@@ -155,8 +71,8 @@ class EtcdRestoreSpec(ApiModel):
     """How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
     If the members have not switched to the requested data by then, the request fails and changes no data. The time
-    includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the
-    wait until the EtcdCluster is created. It does not apply to the restore of an EtcdMigration.
+    includes the safety snapshot and the download, so raise it for a large database. It does not apply to the restore
+    of an EtcdMigration.
     """
 
 
@@ -240,7 +156,7 @@ class EtcdRestoreStatus(ResourceStatus):
 
 
 class EtcdRestore(CustomResource):
-    """EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
+    """EtcdRestore restores a backup once, into an EtcdCluster.
 
     Deleting it before the members switch to the restored data cancels the restore. After that point, the restore
     continues. Recreating it with the same name and backup does not repeat the restore.
@@ -264,16 +180,7 @@ class EtcdRestore(CustomResource):
             MESSAGE_COLUMN,
         ),
     )
-    rules: ClassVar[tuple[Rule, ...]] = (
-        RESTORE_NAME_RULE,
-        Rule(
-            "!has(self.spec.newCluster) || !has(oldSelf.spec.newCluster) || !has(oldSelf.status)"
-            " || !has(oldSelf.status.phase) || oldSelf.status.phase == 'Pending'"
-            " || self.spec.newCluster == oldSelf.spec.newCluster",
-            "has no effect after the EtcdCluster was created. Edit the EtcdCluster instead",
-            field_path=".spec.newCluster.spec",
-        ),
-    )
+    rules: ClassVar[tuple[Rule, ...]] = (RESTORE_NAME_RULE,)
 
     kind: Literal["EtcdRestore"] = "EtcdRestore"
     spec: EtcdRestoreSpec
@@ -289,13 +196,14 @@ class EtcdRestore(CustomResource):
         of finished restores are stored on the volume claims, so changing this computation would repeat those restores.
         """
         source = self.spec.from_
-        references = (self.spec.cluster_ref, self.spec.new_cluster, source.backup_ref, source.schedule_ref)
-        names = [reference.name for reference in references if reference]
-        if source.location:
-            # A snapshot's other fields are left out, so that adding a digest does not repeat the restore.
-            names.append(source.location.stored_name)
-        if target := self.spec.recovery_target:
-            names.append(target.model_dump_json(exclude_none=True))
+        names = [
+            reference.name for reference in (self.spec.cluster_ref, source.backup_ref, source.schedule_ref) if reference
+        ]
+        # A snapshot's other fields are left out, so that adding a digest does not repeat the restore.
+        if stored_name := source.snapshot.path if source.snapshot else source.name:
+            names.append(stored_name)
+        if source.time or source.revision:
+            names.append(source.model_dump_json(include={"time", "revision"}, exclude_none=True))
         return f"{self.metadata.name}-{hashlib.sha256('/'.join(names).encode()).hexdigest()[:8]}"
 
     @property
@@ -303,4 +211,4 @@ class EtcdRestore(CustomResource):
         """Whether an EtcdMigration created this restore, which then loads an exact copy of the migration's source."""
         if self.status.phase is not None:  # Unlike the status, the annotation can be edited.
             return bool(self.status.for_migration)
-        return MIGRATION_UID in self.metadata.annotations and self.spec.cluster_ref is not None
+        return MIGRATION_UID in self.metadata.annotations

@@ -197,8 +197,7 @@ class BackupLocation(ApiModel):
     name: BackupName | None = None
     """Name of the EtcdBackup that created the backup.
 
-    The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json
-    does not exist, a file with this name is imported as a snapshot.
+    The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
     """
     snapshot: SnapshotFile | None = None
     """A snapshot file to import, instead of a backup that this operator created."""
@@ -214,40 +213,3 @@ class BackupLocation(ApiModel):
     def stored_name(self) -> str:
         """The name of the backup, or the path of the snapshot file."""
         return self.snapshot.path if self.snapshot else self.name or ""
-
-
-class SourceLocation(BackupLocation):
-    """Location of a stored backup. With recoveryTarget, the store is sufficient."""
-
-    rules: ClassVar[tuple[Rule, ...]] = (
-        Rule("!has(self.name) || !has(self.snapshot)", "must specify exactly one of name or snapshot"),
-    )
-
-    @model_validator(mode="after")
-    def _check_name_or_snapshot(self) -> Self:
-        if self.name is not None and self.snapshot is not None:
-            raise ValueError("must specify exactly one of name or snapshot")
-        return self
-
-    def of_one_backup(self) -> BackupLocation:
-        """Return the location, which must have a name or a snapshot, without further fields."""
-        return BackupLocation(store=self.store, name=self.name, snapshot=self.snapshot)
-
-
-class RestoreLocation(SourceLocation):
-    """Location of a stored backup, or a store in which the restore selects the backup."""
-
-    rules: ClassVar[tuple[Rule, ...]] = (
-        Rule(
-            "[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size() <= 1",
-            "must specify exactly one of name, snapshot or latest",
-        ),
-        Rule("!has(self.latest) || self.latest", "must be true or omitted", field_path=".latest"),
-    )
-
-    latest: bool | None = None
-    """Set to true, instead of name, to select the latest backup in the store when the restore starts.
-
-    The restore fails if the store has backups of several clusters, or if the latest one may lack the data of earlier
-    ones. Safety snapshots are not selected.
-    """

@@ -139,7 +139,7 @@ def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
     if cluster.spec.storage.medium == "Memory":
         raise CommandError(
             f"EtcdCluster {name} stores its data in memory and cannot be restored in place. "
-            "Create an EtcdRestore with spec.newCluster instead."
+            "Create an EtcdCluster with spec.bootstrap.from instead."
         )
     return cluster
 

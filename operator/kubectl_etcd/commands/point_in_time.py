@@ -4,9 +4,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
+from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.source import Source
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.cluster import objects
@@ -27,7 +28,7 @@ def restore_to_target(
     name: str,
     options: ChangeOptions,
     *,
-    target: RecoveryTarget,
+    target: Source,
     schedule_name: str | None,
     file: Path | None,
     base: str | None,
@@ -38,7 +39,7 @@ def restore_to_target(
     """Recover a point in time from a schedule, or from the store in `file`. `base` names the backup to start from."""
     cluster = get_restorable_cluster(kubectl, name)
     check_no_unfinished_restore(kubectl, name)
-    spec: Manifest = {"recoveryTarget": as_json(target), "safetySnapshot": safety_snapshot}
+    spec: Manifest = {"safetySnapshot": safety_snapshot}
     encryption, warnings = None, []
     windows: Sequence[RecoveryWindow] = ()
     if file:
@@ -46,9 +47,7 @@ def restore_to_target(
         catalog = read_catalog(kubectl, store, cluster, cluster.status.agent or find_agent(kubectl), verify=False)
         windows = [window for own_windows in catalog.windows.values() for window in own_windows]
         check_target(target, windows, datetime.now(UTC))
-        spec["from"] = {"location": {"store": as_json(store), **({"name": base} if base else {})}}
-    elif base:
-        spec["from"] = {"backupRef": {"name": base}}
+        spec["from"] = {"store": as_json(store)}
     else:
         schedule = find_schedule(kubectl, name, schedule_name, "--schedule")
         windows = schedule.status.recovery_windows or ()
@@ -57,6 +56,7 @@ def restore_to_target(
         encryption = schedule.spec.encryption
         if schedule.spec.cluster_ref.name != name:
             warnings.append(f"Warning: The schedule is that of another EtcdCluster, {schedule.spec.cluster_ref.name}.")
+    spec["from"] |= as_json(target) | ({"name": base} if base else {})
     if encryption or identity_secret:
         spec["decryption"] = {"identityRef": identity_reference(encryption, identity_secret)}
     effects = consequences.of_point_in_time(

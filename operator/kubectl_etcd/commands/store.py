@@ -104,8 +104,7 @@ def restore_stored_backup(
         raise CommandError(f"Backup {backup.name} is encrypted. Pass --identity-secret with the name of its Secret.")
     effects = consequences.of_stored_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, effects, options)
-    location = {"store": as_json(store), "name": backup.name}
-    spec: Manifest = {"from": {"location": location}, "safetySnapshot": safety_snapshot}
+    spec: Manifest = {"from": {"store": as_json(store), "name": backup.name}, "safetySnapshot": safety_snapshot}
     spec |= restore_timeout(options.timeout_seconds)
     if identity_secret:
         spec["decryption"] = {"identityRef": {"name": identity_secret}}

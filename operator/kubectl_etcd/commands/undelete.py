@@ -4,10 +4,10 @@ from contextlib import ExitStack
 from datetime import UTC, datetime
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestoreMode
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.source import Source
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
@@ -38,7 +38,7 @@ def undelete_keys(
     keys: Manifest,
     mode: KeyRestoreMode,
     source: str | None,
-    target: RecoveryTarget | None,
+    target: Source | None,
     restore_name: str | None,
     identity_secret: str | None,
 ) -> None:
@@ -90,14 +90,14 @@ def undelete_keys(
 
 
 def _find_source(
-    kubectl: Kubectl, cluster: str, source: str | None, target: RecoveryTarget | None
+    kubectl: Kubectl, cluster: str, source: str | None, target: Source | None
 ) -> tuple[Manifest, Encryption | None]:
     """Return the spec fields that select the data, and its encryption. `source` names a backup or a schedule."""
     if target:
         schedule = find_schedule(kubectl, cluster, source, "--from")
         check_target(target, schedule.status.recovery_windows or (), datetime.now(UTC), may_be_longer=True)
         reference = {"scheduleRef": {"name": schedule.metadata.name}}
-        return {"from": reference, "recoveryTarget": as_json(target)}, schedule.spec.encryption
+        return {"from": reference | as_json(target)}, schedule.spec.encryption
     assert source is not None
     if kubectl.items(f"{objects.resource_name(EtcdBackup)}/{source}"):
         return {"from": {"backupRef": {"name": source}}}, get_completed_backup(kubectl, source).spec.encryption

@@ -8,9 +8,10 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
-from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
+from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.source import Source
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.metadata import BackupManifest
@@ -68,7 +69,7 @@ def of_stored_restore(
 
 
 def of_point_in_time(
-    target: RecoveryTarget, windows: Sequence[RecoveryWindow], now: datetime, *, safety_snapshot: bool
+    target: Source, windows: Sequence[RecoveryWindow], now: datetime, *, safety_snapshot: bool
 ) -> list[str]:
     """`windows` is empty if the recovery windows are unknown."""
     loss = "Warning: All writes after the end of the recording are lost. To see it, run kubectl etcd backups."

@@ -8,8 +8,9 @@ from datetime import datetime, timedelta
 from rich.console import Group
 from rich.text import Text
 
-from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
+from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.source import Source
 from etcd_operator.core.continuous.protocol import DAMAGED_LINE_PREFIX, WINDOW_LINE_PREFIX
 from etcd_operator.core.kube.timestamps import timestamp
 from kubectl_etcd.errors import CommandError
@@ -22,16 +23,16 @@ _AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)?
 Windows = Mapping[str, Sequence[RecoveryWindow]]
 
 
-def parse_target(text: str, now: datetime, flag: str = "--to") -> RecoveryTarget:
+def parse_target(text: str, now: datetime, flag: str = "--to") -> Source:
     """Parse the value of the flag. Raises ValueError."""
     if text == "latest":
-        return RecoveryTarget(latest=True)
+        return Source()
     if re.fullmatch("[1-9][0-9]{0,14}", text):
-        return RecoveryTarget(revision=int(text))
+        return Source(revision=int(text))
     if (match := _AGO.fullmatch(text)) and any(match.groups()):
         days, hours, minutes, seconds = (int(part or 0) for part in match.groups())
         age = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-        return RecoveryTarget(time=(now - age).replace(microsecond=0))
+        return Source(time=(now - age).replace(microsecond=0))
     try:
         time = datetime.fromisoformat(text.replace(" UTC", "Z"))
     except ValueError:
@@ -40,7 +41,7 @@ def parse_target(text: str, now: datetime, flag: str = "--to") -> RecoveryTarget
         ) from None
     if time.tzinfo is None:
         raise ValueError(f"The time in {flag} has no time zone. Append Z for UTC, or an offset such as +01:00.")
-    return RecoveryTarget(time=time.astimezone(now.tzinfo).replace(microsecond=0))
+    return Source(time=time.astimezone(now.tzinfo).replace(microsecond=0))
 
 
 def choose_schedule(schedules: Sequence[EtcdBackupSchedule], cluster: str, flag: str) -> EtcdBackupSchedule:
@@ -59,7 +60,7 @@ def choose_schedule(schedules: Sequence[EtcdBackupSchedule], cluster: str, flag:
 
 
 def check_target(
-    target: RecoveryTarget, windows: Sequence[RecoveryWindow], now: datetime, *, may_be_longer: bool = False
+    target: Source, windows: Sequence[RecoveryWindow], now: datetime, *, may_be_longer: bool = False
 ) -> None:
     """Raise `CommandError` if the target is a time outside the windows. Only the replay can check a revision.
 

@@ -48,7 +48,7 @@ class Upload:
 def restore_source(upload: Upload, *, allow_missing_checksum: bool) -> Manifest:
     """Return spec.from of the EtcdRestore."""
     snapshot = {"path": upload.path, "sha256": upload.sha256, "allowMissingChecksum": allow_missing_checksum}
-    return {"location": {"store": {"volume": {"claimName": upload.name}}, "snapshot": snapshot}}
+    return {"store": {"volume": {"claimName": upload.name}}, "snapshot": snapshot}
 
 
 def upload_claim(

@@ -46,11 +46,10 @@ spec:
     expression: dyn(object).?spec.orValue({})
   - name: oldSpec
     expression: "oldObject == null ? dyn({}) : dyn(oldObject).?spec.orValue({})"
-  # The spec of an EtcdCluster, including one that an EtcdRestore creates.
   - name: cluster
-    expression: "variables.kind == 'EtcdCluster' ? variables.spec : variables.spec.?newCluster.?spec.orValue({})"
+    expression: "variables.kind == 'EtcdCluster' ? variables.spec : dyn({})"
   - name: oldCluster
-    expression: "variables.kind == 'EtcdCluster' ? variables.oldSpec : variables.oldSpec.?newCluster.?spec.orValue({})"
+    expression: "variables.kind == 'EtcdCluster' ? variables.oldSpec : dyn({})"
   - name: templates
     expression: >-
       {{ include $changed (list "cluster" "podTemplate") }}
@@ -59,18 +58,16 @@ spec:
       + {{ include $changed (list "spec" "podTemplate") }}
       + {{ include $changed (list "spec" "agent.podTemplate") }}
       + {{ include $changed (list "spec" "kubeadm.agent.podTemplate") }}
-  # Another target selects other data, so the source of the bootstrap is checked again.
-  - name: retargeted
+  - name: sources
     expression: >-
-      {{ include $changed (list "cluster" "bootstrap.recoveryTarget") }}.map(target, variables.cluster.bootstrap)
-  # A changed store is checked in full, because a new endpoint would receive the existing credentials. A changed
-  # backup name or snapshot path is checked too, because those credentials would read another file.
+      {{ include $changed (list "spec" "from") }}
+      + {{ include $changed (list "cluster" "bootstrap.from") }}
+  # A changed store is checked in full, because a new endpoint would receive the existing credentials. Any other change
+  # of a source is checked too, because those credentials would read other data.
   - name: stores
     expression: >-
       {{ include $changed (list "spec" "store") }}
-      + {{ include $changed (list "spec" "from.location.store") }}
-      + {{ include $changed (list "cluster" "bootstrap.from.location") }}.map(location, location.?store.orValue({}))
-      + variables.retargeted.map(bootstrap, bootstrap.?from.?location.?store.orValue({}))
+      + variables.sources.map(source, source.?store.orValue({}))
   - name: backends
     expression: variables.stores.map(store, store.?s3.or(store.?gcs).or(store.?azure).orValue({}))
   # A change of the backup to bootstrap from is checked too, because the existing private keys would decrypt it.
@@ -78,7 +75,6 @@ spec:
     expression: >-
       {{ include $changed (list "spec" "encryption") }}
       + {{ include $changed (list "spec" "decryption") }}
-      + variables.retargeted.map(bootstrap, bootstrap.?decryption.orValue({}))
       + {{ include $changed (list "cluster" "bootstrap") }}.map(bootstrap, bootstrap.?decryption.orValue({}))
   - name: tls
     expression: >-
@@ -135,7 +131,7 @@ spec:
   - name: clusterName
     expression: >-
       variables.kind == 'EtcdCluster' ? dyn(object).metadata.name
-      : variables.spec.?newCluster.or(variables.spec.?clusterRef).value().name
+      : variables.spec.clusterRef.name
   # Whoever chooses the CA can sign a certificate for root, or for a member, which receives all data. This also applies
   # to a new cluster, because it adopts the retained volumes of an earlier cluster with the same name.
   - name: choosesCA
@@ -203,11 +199,6 @@ spec:
       variables.tls.map(tls, has(tls.issuerRef), string(tls.issuerRef.?kind.orValue('Issuer')) + '.'
       + string(tls.issuerRef.?group.orValue('cert-manager.io')) + '/' + string(tls.issuerRef.name))
       .filter(issuer, !(issuer in {{ toJson $policy.issuers }}))
-  - name: sources
-    expression: >-
-      {{ include $changed (list "spec" "from") }}
-      + {{ include $changed (list "cluster" "bootstrap.from") }}
-      + variables.retargeted.map(bootstrap, bootstrap.?from.orValue({}))
   - name: requests
     expression: variables.changedKeys.filter(key, key in ['externaletcd.io/restore', 'externaletcd.io/inherited-settings'])
   validations:
@@ -285,24 +276,26 @@ spec:
       for permission to get all Secrets in the namespace.
     reason: Forbidden
   {{- end }}
+  # A name can select any backup in the schedule's store, including that of another cluster.
   - expression: >-
-      !has(variables.spec.recoveryTarget) && !variables.cluster.?bootstrap.?recoveryTarget.hasValue()
-      || variables.sources.all(source, !has(source.backupRef))
-      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
+      variables.sources.all(source, !has(source.scheduleRef) || !has(source.name)
+      || authorizer.group('externaletcd.io').resource('etcdbackups').namespace(request.namespace)
+      .name(source.name).check('restore').allowed()
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed())
     message: >-
-      A recoveryTarget adds later writes to the backup. Use scheduleRef instead of backupRef, or ask for permission to
-      get all Secrets in the namespace.
+      The name selects a backup that you may not restore. Remove it, or ask for the verb restore on it in etcdbackups,
+      or for permission to get all Secrets in the namespace.
     reason: Forbidden
-  # A claim can have any data too: it may be the volume of a member, or the snapshot of a migration. A backup name can select a plain
-  # file too. The exception is the file that the plugin uploads for the cluster that is restored in place.
+  # A claim can have any data too: it may be the volume of a member, or the snapshot of a migration. The exception is the
+  # file that the plugin uploads for the cluster that is restored in place.
   - expression: >-
-      variables.sources.all(source, !source.?location.?store.?volume.hasValue()
-      || has(variables.spec.clusterRef) && source.location.store.volume.?path.orValue('') == ''
-      && source.location.?snapshot.?sha256.hasValue() && source.location.snapshot.path
-      == 'upload-' + string(variables.clusterName) + '-' + string(source.location.snapshot.sha256).substring(0, 12))
+      variables.sources.all(source, !source.?store.?volume.hasValue()
+      || has(variables.spec.clusterRef) && source.store.volume.?path.orValue('') == ''
+      && source.?snapshot.?sha256.hasValue() && source.snapshot.path
+      == 'upload-' + string(variables.clusterName) + '-' + string(source.snapshot.sha256).substring(0, 12))
       || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
     message: >-
-      Restoring from a location on a PersistentVolumeClaim requires permission to get all Secrets in the namespace. Ask
+      Restoring from a store on a PersistentVolumeClaim requires permission to get all Secrets in the namespace. Ask
       for it, or use backupRef, scheduleRef or kubectl etcd restore --from-file.
     reason: Forbidden
   # The only setting in spec.options.extra that names files.

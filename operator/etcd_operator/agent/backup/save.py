@@ -250,7 +250,7 @@ def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
         raise AgentError(
             ErrorCode.BACKUP_EXISTS,
             f"The store already has backup {task.name}, taken from {existing.cluster} at {existing.completed_at}."
-            " Choose another name. To restore the existing backup, set spec.from.location in an EtcdRestore.",
+            " Choose another name. To restore the existing backup, set from.store and from.name in an EtcdRestore.",
             retryable=False,
         )
     if set(existing.recipients) != set(task.recipients):
@@ -258,7 +258,7 @@ def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
         raise AgentError(
             ErrorCode.BACKUP_EXISTS,
             f"The store already has backup {task.name}. It is {state}, so it does not match spec.encryption."
-            " Choose another name. To restore the existing backup, set spec.from.location in an EtcdRestore.",
+            " Choose another name. To restore the existing backup, set from.store and from.name in an EtcdRestore.",
             retryable=False,
         )
     if existing.verification_error:

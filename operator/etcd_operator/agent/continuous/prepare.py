@@ -194,7 +194,7 @@ def _check_no_later_backup(chosen: BackupManifest, catalog: Sequence[StoredBacku
         if other.revision > reach if other.cluster_id == chosen.cluster_id else other.started_at > chosen.started_at:
             message = (
                 f"Backup {other.name} is more recent than the recorded revisions, which end at revision {reach}. "
-                "Restore that backup without recoveryTarget, or specify the revision."
+                "Restore that backup by its name, or specify the revision."
             )
             raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
 

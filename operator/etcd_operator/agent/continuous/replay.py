@@ -101,7 +101,7 @@ async def _apply_records(
         if not is_applied:
             message = (
                 f"Revision {revision} does not continue the history of backup {plan.base.name}. The nearest "
-                "recoverable point is that backup, without recoveryTarget."
+                "recoverable point is that backup."
             )
             raise AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
         size_bytes += len(record.change.events)

@@ -24,7 +24,7 @@ from etcd_operator.core.snapshot.formats import detect_format, unpack_database
 from etcd_operator.core.snapshot.space import required_bytes
 
 #: Messages ask for a new EtcdRestore, because `spec.from` of the existing one is immutable.
-_WHERE = "in a new EtcdRestore or, for a new cluster, in spec.bootstrap.from.location of the EtcdCluster"
+_WHERE = "in a new EtcdRestore or, for a new cluster, in spec.bootstrap.from of the EtcdCluster"
 _OPT_IN = f" To accept the copy, set snapshot.path and snapshot.allowMissingChecksum: true {_WHERE}."
 
 

@@ -92,17 +92,18 @@ async def download_snapshot(
 
 
 async def _import(store: Readable, name: str, path: Path, quota_bytes: int, progress: Progress) -> dict[str, Any]:
-    """Import the file `name`. A backup name without a manifest is tried as a file too."""
-    options = ImportOptions(**json.loads(os.environ.get(IMPORT_VARIABLE, "{}")))
+    """Import the file `name`. Raises `AgentError` if `name` is that of a backup, which then has no manifest."""
+    if IMPORT_VARIABLE not in os.environ:
+        message = f"Backup {name} does not exist in the store. To import a file, set snapshot.path instead of name."
+        raise AgentError(ErrorCode.BACKUP_NOT_FOUND, message, retryable=False)
+    options = ImportOptions(**json.loads(os.environ[IMPORT_VARIABLE]))
     try:
         return await import_snapshot(store, name, path, options, quota_bytes, progress)
     except ObjectNotFoundError as error:
-        message = f"Backup {name} does not exist in the store."
-        if IMPORT_VARIABLE in os.environ:
-            message = (
-                f"The file {name} does not exist in the store. Set snapshot.path relative to the store's prefix, or to "
-                "volume.path for a volume."
-            )
+        message = (
+            f"The file {name} does not exist in the store. Set snapshot.path relative to the store's prefix, or to "
+            "volume.path for a volume."
+        )
         raise AgentError(ErrorCode.BACKUP_NOT_FOUND, message, retryable=False) from error
 
 

@@ -12,12 +12,11 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import Field, ValidationError
 
-from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule, Time
-from etcd_operator.api.cel import exactly_one_of
-from etcd_operator.api.continuous import RecoveryTarget
+from etcd_operator.api.base import ApiModel, Rule, Time
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText
-from etcd_operator.api.store import BackupLocation, SourceLocation
+from etcd_operator.api.source import Source
+from etcd_operator.api.store import BackupLocation
 
 #: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
 RESTORE_ANNOTATION = "externaletcd.io/restore"
@@ -106,19 +105,6 @@ class RestoreProgress(ApiModel):
     """Time when the restore entered the current state."""
 
 
-class BackupSource(ApiModel):
-    """Backup that provides the initial data. Exactly one field must be set."""
-
-    rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("location", "backupRef", "scheduleRef"),)
-
-    location: SourceLocation | None = None
-    """Location of a stored backup, for example from another Kubernetes cluster, or of a snapshot file to import."""
-    backup_ref: LocalObjectReference | None = None
-    """An EtcdBackup in the same namespace. Bootstrap waits until it exists and is Completed."""
-    schedule_ref: LocalObjectReference | None = None
-    """An EtcdBackupSchedule in the same namespace. It requires spec.bootstrap.recoveryTarget."""
-
-
 class BootstrapSpec(ApiModel):
     """Initial data for a new cluster."""
 
@@ -128,31 +114,12 @@ class BootstrapSpec(ApiModel):
             "has no effect without spec.bootstrap.from, and the cluster would start empty. Name the backup",
             field_path=".decryption",
         ),
-        Rule(
-            "has(self.recoveryTarget) || !has(self.from) || !has(self.from.location)"
-            " || has(self.from.location.name) || has(self.from.location.snapshot)",
-            "must specify exactly one of name or snapshot",
-            field_path=".from.location",
-        ),
-        Rule(
-            "has(self.recoveryTarget) || !has(self.from) || !has(self.from.scheduleRef)",
-            "requires spec.bootstrap.recoveryTarget. To start from one of the schedule's backups, use backupRef",
-            field_path=".from.scheduleRef",
-        ),
-        Rule(
-            "!has(self.recoveryTarget) || has(self.from)"
-            " && (!has(self.from.location) || !has(self.from.location.snapshot))",
-            "requires spec.bootstrap.from with a schedule, a store, or a backup of a schedule",
-            field_path=".recoveryTarget",
-        ),
     )
 
-    from_: Annotated[BackupSource | None, Field(alias="from")] = None
-    """Backup that provides the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
+    from_: Annotated[Source | None, Field(alias="from")] = None
+    """Source of the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """
-    recovery_target: RecoveryTarget | None = None
-    """Point in time to recover, from the segments of a schedule with spec.continuous. Immutable after bootstrap."""
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. After bootstrap, you can remove this field and the Secret."""

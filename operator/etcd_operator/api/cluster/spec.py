@@ -372,10 +372,7 @@ class EtcdCluster(CustomResource):
             " || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))"
             " == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from))"
             " && (!has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)"
-            " || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from"
-            " && has(self.spec.bootstrap.recoveryTarget) == has(oldSelf.spec.bootstrap.recoveryTarget)"
-            " && (!has(self.spec.bootstrap.recoveryTarget)"
-            " || self.spec.bootstrap.recoveryTarget == oldSelf.spec.bootstrap.recoveryTarget))",
+            " || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)",
             "is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore",
             field_path=".spec.bootstrap",
         ),

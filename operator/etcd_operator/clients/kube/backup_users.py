@@ -1,8 +1,8 @@
 """Finds the backups that are being restored, whose stored data must not be deleted."""
 
-from etcd_operator.api.cluster.restore import BackupSource
 from etcd_operator.api.key_restore import AnyRestore, EtcdKeyRestore
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreFrom
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.api.source import Source
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, ETCDKEYRESTORES, ETCDRESTORES
 from etcd_operator.core.backup.store_access import store_url
@@ -10,7 +10,7 @@ from etcd_operator.core.kube.names import Manifest
 
 
 def any_base_of(source: str) -> str:
-    """Stand for the backup that a replay has yet to select. `source` is a schedule's name, or the URL of a store."""
+    """Stand for the backup that a restore has yet to select. `source` is a schedule's name, or the URL of a store."""
     return f"any of {source}"
 
 
@@ -35,25 +35,26 @@ def _used_by_key_restore(manifest: Manifest) -> dict[str, str] | None:
 
 def _sources_of(restore: AnyRestore, selected: str | None) -> dict[str, str]:
     source = restore.spec.from_
-    names = [selected, *(entry.name for entry in (source.backup_ref, source.location) if entry)]
-    if restore.spec.recovery_target and restore.status.source is None:
-        names.append(_unselected_base(source))
+    names = [selected, *_named_backups(source), None if restore.status.source else _unselected_base(source)]
     return {name: f"{restore.kind} {restore.metadata.name}" for name in names if name}
 
 
 def _used_by_bootstrap(cluster: Manifest) -> dict[str, str] | None:
     if (cluster.get("status") or {}).get("bootstrap"):
         return None
-    bootstrap = (cluster.get("spec") or {}).get("bootstrap") or {}
-    source = bootstrap.get("from") or {}
-    names = [(source.get(field) or {}).get("name") for field in ("backupRef", "location")]
-    if bootstrap.get("recoveryTarget"):
-        names.append(_unselected_base(BackupSource.model_validate(source)))
+    source = Source.model_validate(((cluster.get("spec") or {}).get("bootstrap") or {}).get("from") or {})
+    names = [*_named_backups(source), _unselected_base(source)]
     return {name: f"EtcdCluster {cluster['metadata']['name']}" for name in names if name}
 
 
-def _unselected_base(source: RestoreFrom | BackupSource) -> str | None:
+def _named_backups(source: Source) -> tuple[str | None, ...]:
+    return source.name, source.backup_ref.name if source.backup_ref else None
+
+
+def _unselected_base(source: Source) -> str | None:
     """A named base needs no entry of this kind, because the segments that follow a base remain with it."""
+    if source.name or not source.needs_selection:
+        return None
     if source.schedule_ref:
         return any_base_of(source.schedule_ref.name)
-    return any_base_of(store_url(source.location.store)) if source.location and not source.location.name else None
+    return any_base_of(store_url(source.store)) if source.store else None

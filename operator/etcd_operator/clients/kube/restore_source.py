@@ -33,11 +33,13 @@ async def resolve_source(kube: Kube, restore: AnyRestore) -> RestoreSource | Pro
     if _needs_pod(restore):
         return _UNSELECTED
     if source.location:
-        return RestoreSource(location=source.location.of_one_backup())
+        return RestoreSource(location=source.location)
     reference = source.backup_ref or source.schedule_ref
     assert reference is not None, "the CRD requires exactly one source"
     name = reference.name
-    if source.schedule_ref:
+    if source.name:
+        name = source.name
+    elif source.schedule_ref:
         schedule = await kube.get(ETCDBACKUPSCHEDULES, namespace, name)
         if schedule is None:
             return not_found_problem("EtcdBackupSchedule", name)
@@ -56,11 +58,11 @@ async def search_source(
 
     The result is None if the restore needs no such pod.
     """
-    location = restore.spec.from_.location
+    store = restore.spec.from_.store
     if not _needs_pod(restore):
         return None
-    if location and location.latest:
-        search = StoreRun(owner=restore, task=search_task(restore, location.store, cluster))
+    if store and restore.spec.from_.is_latest:
+        search = StoreRun(owner=restore, task=search_task(restore, store, cluster))
     elif isinstance(source := await find_replay_source(kube, restore.metadata.namespace, restore.spec.from_), Problem):
         return source, None
     else:
@@ -73,13 +75,13 @@ async def find_search_pod(kube: Kube, restore: AnyRestore) -> Pod | None:
     """Return the pod of `search_source`, or None if there is none."""
     if not _needs_pod(restore):
         return None
-    name = replay_pod_name(restore) if restore.spec.recovery_target else store_pod_name(restore)
+    name = store_pod_name(restore) if restore.spec.from_.is_latest else replay_pod_name(restore)
     return Pod.optional(await kube.get(PODS, restore.metadata.namespace, name))
 
 
 def _needs_pod(restore: AnyRestore) -> bool:
-    location = restore.spec.from_.location
-    return bool(restore.spec.recovery_target or (location and location.latest))
+    source = restore.spec.from_
+    return bool(source.time or source.revision or (source.store and source.is_latest))
 
 
 async def read_identity(kube: Kube, restore: AnyRestore) -> IdentitySecret | None:

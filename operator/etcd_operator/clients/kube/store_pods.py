@@ -3,15 +3,14 @@
 from dataclasses import dataclass, replace
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.cluster.restore import BackupSource
-from etcd_operator.api.restore import RestoreFrom
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
+from etcd_operator.api.source import Source
 from etcd_operator.clients.kube.agent_image import AgentImage
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.clients.progress import ProgressReader
-from etcd_operator.core.backup.restorable import contents_of, not_found_problem, restore_source_of
+from etcd_operator.core.backup.restorable import contents_of, not_found_problem
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.continuous.replay_pod import ReplaySource
 from etcd_operator.core.helper.pod import Purpose, task_of
@@ -44,23 +43,21 @@ class StoreRunReader:
         )
 
 
-async def find_replay_source(kube: Kube, namespace: str, source: RestoreFrom | BackupSource) -> ReplaySource | Problem:
+async def find_replay_source(kube: Kube, namespace: str, source: Source) -> ReplaySource | Problem:
     """Resolve the field `from` of a recovery to a point in time. Raises `KubeError`."""
-    if source.location:
-        return ReplaySource(store=source.location.store, base=source.location.name or "")
-    if source.schedule_ref:
-        name = source.schedule_ref.name
-        if schedule := await kube.get(ETCDBACKUPSCHEDULES, namespace, name):
-            spec = EtcdBackupSchedule.model_validate(schedule).spec
-            accepted = await kube.scan(ETCDBACKUPS, namespace, _name_if_accepted, labels={SCHEDULE_LABEL: name})
-            cluster = f"{namespace}/{spec.cluster_ref.name}"
-            return ReplaySource(store=spec.store, schedule=name, cluster=cluster, accepted=tuple(sorted(accepted)))
+    if source.store:
+        return ReplaySource(store=source.store, base=source.name or "")
+    assert source.schedule_ref is not None, "an EtcdBackup is its own point"
+    name = source.schedule_ref.name
+    schedule = await kube.get(ETCDBACKUPSCHEDULES, namespace, name)
+    if schedule is None:
         return not_found_problem("EtcdBackupSchedule", name)
-    assert source.backup_ref is not None, "the CRD requires exactly one source"
-    name = source.backup_ref.name
-    raw = await kube.get(ETCDBACKUPS, namespace, name)
-    backup = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
-    return backup if isinstance(backup, Problem) else ReplaySource(store=backup.location.store, base=name)
+    spec = EtcdBackupSchedule.model_validate(schedule).spec
+    if source.name:
+        return ReplaySource(store=spec.store, base=source.name)
+    accepted = await kube.scan(ETCDBACKUPS, namespace, _name_if_accepted, labels={SCHEDULE_LABEL: name})
+    cluster = f"{namespace}/{spec.cluster_ref.name}"
+    return ReplaySource(store=spec.store, schedule=name, cluster=cluster, accepted=tuple(sorted(accepted)))
 
 
 def _name_if_accepted(backup: Manifest) -> str | None:

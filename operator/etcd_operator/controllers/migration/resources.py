@@ -12,8 +12,9 @@ from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration, SourceStatus
 from etcd_operator.api.pods import HelperSpec
-from etcd_operator.api.restore import EtcdRestoreSpec, RestoreFrom
-from etcd_operator.api.store import RestoreLocation, Store, VolumeStore
+from etcd_operator.api.restore import EtcdRestoreSpec
+from etcd_operator.api.source import Source
+from etcd_operator.api.store import Store, VolumeStore
 from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
 from etcd_operator.core.helper.progress import Stage, allow_progress_reads
@@ -112,7 +113,7 @@ def restore_spec(migration: EtcdMigration, attempt: Attempt) -> EtcdRestoreSpec:
     name = attempt_name(migration, attempt)
     return EtcdRestoreSpec(
         cluster_ref=LocalObjectReference(name=migration.spec.cluster_ref.name),
-        from_=RestoreFrom(location=RestoreLocation(store=_store(name), name=name)),
+        from_=Source(store=_store(name), name=name),
         safety_snapshot=False,
     )
 

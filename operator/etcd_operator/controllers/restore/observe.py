@@ -56,7 +56,7 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
     if cluster is None:
         return observed
     observed = replace(observed, damaged_backup=await _find_damaged_backup(kube, observed))
-    if restore.spec.new_cluster or (observed.request and not restore.spec.rollback):
+    if observed.request and not restore.spec.rollback:
         return observed  # From here on, only the EtcdCluster matters.
     # A rollback uses the recorded name. The derived name depends on the cluster ID, which the restore changed.
     recorded_name = restore.status.safety_snapshot if restore.spec.rollback else None

@@ -19,7 +19,7 @@ from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.managed_fields import field_set_at
-from etcd_operator.core.kube.names import CREATED_BY_RESTORE, FINISHED_REQUEST, Manifest
+from etcd_operator.core.kube.names import FINISHED_REQUEST, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
@@ -34,11 +34,11 @@ class Observation:
     restore: EtcdRestore
     raw: Manifest
     at: datetime
-    #: The EtcdCluster named by clusterRef or newCluster. None if it does not exist.
+    #: The EtcdCluster named by clusterRef. None if it does not exist.
     cluster: EtcdCluster | None
     #: The backup to restore, or why it is unavailable.
     source: RestoreSource | Problem
-    #: The search for the latest backup, or the replay for `spec.recoveryTarget`, until its result is recorded.
+    #: The search for the latest backup, or the replay for a point in time, until its result is recorded.
     search: StoreRun | None = None
     #: Its pod after that, or after the restore has ended.
     finished_search: Pod | None = None
@@ -56,21 +56,12 @@ class Observation:
     @property
     def id(self) -> str:
         """The ID of this restore in the EtcdCluster's request annotation and status."""
-        return "bootstrap" if self.restore.spec.new_cluster else self.restore.request_id
+        return self.restore.request_id
 
     @property
     def cluster_name(self) -> str:
         """The name of the target EtcdCluster, which may not exist."""
-        target = self.restore.spec.new_cluster or self.restore.spec.cluster_ref
-        return target.name if target else ""
-
-    @property
-    def has_created_cluster(self) -> bool:
-        """Whether the EtcdCluster exists and this restore created it."""
-        return (
-            self.cluster is not None
-            and self.cluster.metadata.annotations.get(CREATED_BY_RESTORE) == self.restore.request_id
-        )
+        return self.restore.spec.cluster_ref.name
 
     @property
     def request(self) -> RestoreRequest | None:
@@ -95,8 +86,6 @@ class Observation:
         spec = self.restore.spec
         if spec.rollback or self.restore.is_for_migration or self.restore.status.completed_at:
             return False
-        if spec.new_cluster:
-            return not self.has_created_cluster
         return self.request is None and self.progress is None and self.id not in self.history
 
     @property
@@ -104,7 +93,7 @@ class Observation:
         """The ID of the data that the EtcdCluster had when this restore was first observed, or None if it had none."""
         if self.restore.status.phase is not None:
             return self.restore.status.cluster_id
-        return self.cluster.status.cluster_id if self.cluster and self.restore.spec.cluster_ref else None
+        return self.cluster.status.cluster_id if self.cluster else None
 
     @property
     def expires_at(self) -> datetime | None:
@@ -142,7 +131,7 @@ class Observation:
     def is_failure_unrecorded(self) -> bool:
         """Whether the restore failed before its submission, and the EtcdCluster's history does not show that yet."""
         spec = self.restore.spec
-        if self.restore.status.phase != "Failed" or spec.new_cluster or self.restore.is_for_migration or spec.rollback:
+        if self.restore.status.phase != "Failed" or self.restore.is_for_migration or spec.rollback:
             return False
         if is_marked_finished(self.restore) or self.restore.metadata.deletion_timestamp:
             return False
@@ -159,9 +148,7 @@ class Observation:
         progress = self.progress
         if progress is None or progress.reason != ErrorCode.BACKUP_DAMAGED:
             return ""
-        # The error may concern another backup, because the user can edit spec.bootstrap.from of a new EtcdCluster.
-        is_our_backup = isinstance(self.source, RestoreSource) and progress.backup == self.source.location.stored_name
-        return (progress.error or progress.message) if is_our_backup else ""
+        return progress.error or progress.message
 
     @property
     def snapshot_name(self) -> str:

@@ -14,7 +14,6 @@ from etcd_operator.core.problem import Problem, sentences
 _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.SNAPSHOTTING: "Snapshotting",
     RestoreReason.CANCELED: "Canceled",
-    RestoreReason.BOOTSTRAP_FAILED: "Staging",
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
@@ -73,7 +72,7 @@ def _can_expire(observed: Observation, phase: str) -> bool:
     """Whether the status has an expiry. A rollback keeps it until the field is unset, so that it is not renewed."""
     if observed.restore.spec.rollback:
         return phase != "Skipped"
-    return not observed.has_created_cluster and phase in ("Pending", "Snapshotting", "Staging", "Stopping")
+    return phase in ("Pending", "Snapshotting", "Staging", "Stopping")
 
 
 def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
@@ -109,17 +108,10 @@ def _conditions(
 
 
 def _source(observed: Observation) -> RestoreSource | None:
-    """Return the selected backup, or its replacement if the user changed the source in the new EtcdCluster."""
+    """Return the selected backup, if there is one."""
     if observed.restore.spec.rollback:
         return observed.restore.status.source
-    source = observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
-    if source is None or observed.cluster is None or not observed.has_created_cluster:
-        return source
-    bootstrap_source = observed.cluster.spec.bootstrap.from_
-    location = bootstrap_source.location if bootstrap_source else None
-    if location is None or not location.stored_name or location.of_one_backup() == source.location:
-        return source
-    return RestoreSource(location=location.of_one_backup())
+    return observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
 
 
 def _phase_for(observed: Observation, problem: Problem) -> str:
@@ -157,7 +149,11 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
         obstacle = cluster.status.message if cluster and cluster.status.phase != "Ready" else None
         return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
     message, spec = sentences(progress.message), observed.restore.spec
-    if progress.phase == "Completed" and spec.recovery_target and (source := observed.restore.status.source):
+    if (
+        progress.phase == "Completed"
+        and (spec.from_.time or spec.from_.revision)
+        and (source := observed.restore.status.source)
+    ):
         message = f"Recovered revision {source.revision}, as of {timestamp(source.time)}. {message}"
     if progress.error and progress.phase != "Failed":
         if progress.error not in message:
@@ -169,10 +165,10 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
             f" If this does not advance, run `kubectl etcd status {name}`, and check the store. "
             f"To stage a volume again, delete its pod {name}-N-restore."
         )
-    elif progress.phase == "Failed" and spec.from_.location and not progress.cluster_id:
+    elif progress.phase == "Failed" and spec.from_.store and not progress.cluster_id:
         if not observed.restore.is_for_migration and progress.reason != RESTORE_ABANDONED:
             message += " To try again, create an EtcdRestore with a different name."
-    elif progress.phase == "Completed" and spec.cluster_ref and not observed.restore.is_for_migration:
+    elif progress.phase == "Completed" and not observed.restore.is_for_migration:
         message += " To return to the previous data, set spec.rollback to true."
         if snapshot:
             message += f" EtcdBackup {snapshot} also contains the previous data."

@@ -52,7 +52,6 @@ class RestoreReason(StrEnum):
     CLUSTER_NOT_FOUND = "ClusterNotFound"
     CLUSTER_NOT_READY = "ClusterNotReady"
     CLUSTER_INACTIVE = "ClusterInactive"
-    CLUSTER_ALREADY_EXISTS = "ClusterAlreadyExists"
     BACKUP_AMBIGUOUS = "BackupAmbiguous"
     BACKUP_NOT_FOUND = "BackupNotFound"
     WAITING_FOR_BACKUP = "WaitingForBackup"
@@ -72,7 +71,6 @@ class RestoreReason(StrEnum):
     # At any later time.
     CLUSTER_BLOCKED = "ClusterBlocked"
     CLUSTER_DELETED = "ClusterDeleted"
-    BOOTSTRAP_FAILED = "BootstrapFailed"
     EXPIRED = "Expired"
     SUPERSEDED = "Superseded"
     CANNOT_ROLL_BACK = "CannotRollBack"

@@ -97,7 +97,7 @@ def choose_scheduled_backup(schedule: EtcdBackupSchedule, kind: str = "EtcdResto
 
 def not_found_problem(kind: str, name: str) -> Problem:
     """Return the problem for a reference to a missing object."""
-    message = f"{kind} {name} does not exist in this namespace. To restore directly from a store, use from.location."
+    message = f"{kind} {name} does not exist in this namespace. To restore directly from a store, use from.store."
     return Problem(reason=RestoreReason.BACKUP_NOT_FOUND, message=message)
 
 

@@ -24,13 +24,12 @@ def build_safety_snapshot(
 
     It has no owner and never expires, because only the user knows when that data is no longer needed.
     """
-    assert restore.spec.cluster_ref is not None
     store = source.location.store.model_dump(by_alias=True, exclude_none=True, mode="json")
     spec: Manifest = {"clusterRef": {"name": restore.spec.cluster_ref.name}, "store": store}
     annotations = {}
     if recipients:
         spec["encryption"] = {"recipients": list(recipients)}
-    elif restore.spec.from_.location and source.location.name:
+    elif restore.spec.from_.store and source.location.name:
         annotations[RESTORE_SOURCE] = source.location.name
     return {
         "apiVersion": API_VERSION,

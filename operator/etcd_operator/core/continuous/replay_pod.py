@@ -6,10 +6,10 @@ from datetime import datetime
 from pydantic import TypeAdapter
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.api.continuous import RecoveryTarget
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import MAX_RESTORE_TIMEOUT, RestoreSource
+from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.scratch_etcd import (
@@ -133,21 +133,25 @@ class ReplaySource:
 def recovery_run(
     owner: CustomResource,
     source: ReplaySource,
-    target: RecoveryTarget,
+    target: Source,
     decryption: Decryption | None,
     cluster: EtcdClusterSpec,
     version: str,
 ) -> StoreRun:
-    """Describe the replay for a `recoveryTarget`. Its etcd has the version and the settings of the restored cluster."""
+    """Describe the replay for a point in time. Its etcd has the version and the settings of the restored cluster."""
     # The user can correct the target of a new cluster. An earlier result must not count then.
     result_id = digest(
-        {"owner": owner.metadata.uid, "from": [source.schedule, source.base], **target.model_dump(mode="json")}
+        {
+            "owner": owner.metadata.uid,
+            "from": [source.schedule, source.base],
+            **target.model_dump(mode="json", include={"time", "revision"}),
+        }
     )
     replay = ReplayTask(
         schedule=source.schedule,
         cluster=source.cluster,
         base=source.base,
-        accepted=source.accepted if target.latest else (),
+        accepted=source.accepted if target.is_latest else (),
         target=Target(time=target.time, revision=target.revision),
         result=f"{owner.metadata.name}-replay-{result_id[:8]}",
         result_id=result_id,
@@ -176,7 +180,7 @@ def recovered_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
         return restore_source_in(run.task.store, result.result)
     if isinstance(result, Failed) and result.code in _FINAL_ERRORS:
         is_about_base = result.code not in (ErrorCode.SEGMENT_DAMAGED, ErrorCode.TARGET_NOT_RECOVERABLE)
-        advice = "To choose the backup to start from, name it in from.backupRef or from.location.name."
+        advice = "To choose the backup to start from, name it in from.name."
         message = sentences("No data was restored.", result.message, advice if is_about_base else "")
         return Problem(reason=RestoreReason.TARGET_NOT_RECOVERABLE, message=message)
     assert isinstance(run.task, ReplayPod)

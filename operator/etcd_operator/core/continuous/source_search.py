@@ -1,4 +1,4 @@
-"""Finds the backup for `location.latest` or `recoveryTarget`. A pod reads the store, and reports it."""
+"""Finds the latest backup or a point in time. A pod reads the store, and reports it."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -6,7 +6,7 @@ from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.key_restore import AnyRestore
-from etcd_operator.api.restore import EtcdRestore, RestoreSource
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -26,8 +26,8 @@ from etcd_operator.core.problem import Problem, sentences
 
 
 def search_task(restore: AnyRestore, store: Store, cluster: EtcdCluster | None) -> StoreTask:
-    """Describe the search. Its pod has the settings of the cluster's helper pods, even if that cluster is new."""
-    spec = _target_spec(restore, cluster)
+    """Describe the search. Its pod has the settings of the cluster's helper pods."""
+    spec = cluster.spec if cluster else EtcdClusterSpec()
     return StoreTask(
         name=store_pod_name(restore),
         store=store,
@@ -38,25 +38,10 @@ def search_task(restore: AnyRestore, store: Store, cluster: EtcdCluster | None) 
 
 
 def replay_run(restore: AnyRestore, source: ReplaySource, cluster: EtcdCluster | None) -> StoreRun:
-    """Describe the replay for `spec.recoveryTarget`."""
-    assert restore.spec.recovery_target is not None
-    spec = _target_spec(restore, cluster)
-    version = cluster.status.version if cluster and restore.spec.cluster_ref else None
-    return recovery_run(
-        restore, source, restore.spec.recovery_target, restore.spec.decryption, spec, version or spec.version
-    )
-
-
-def _target_spec(restore: AnyRestore, cluster: EtcdCluster | None) -> EtcdClusterSpec:
-    if cluster and restore.spec.cluster_ref:
-        return cluster.spec
-    new_cluster = restore.spec.new_cluster if isinstance(restore, EtcdRestore) else None
-    fields = new_cluster.spec if new_cluster else {}
-    try:
-        # The API server has not pruned these fields. A Python name such as pod_template would evade admission policies.
-        return EtcdClusterSpec.model_validate(fields, by_alias=True, by_name=False)
-    except ValueError:  # The API server reports the mistake when the EtcdCluster is created.
-        return EtcdClusterSpec()
+    """Describe the replay for a point in time."""
+    spec = cluster.spec if cluster else EtcdClusterSpec()
+    version = cluster.status.version if cluster else None
+    return recovery_run(restore, source, restore.spec.from_, restore.spec.decryption, spec, version or spec.version)
 
 
 def found_source(
@@ -65,13 +50,13 @@ def found_source(
     """Return the backup that the pod has selected or produced, or why there is none."""
     store, result = search.task.store, search.result
     if isinstance(result, Succeeded) and (manifest := result.result):
-        if cluster and restore.spec.cluster_ref and (doubt := _describe_doubt(restore, manifest, cluster)):
+        if cluster and (doubt := _describe_doubt(restore, manifest, cluster)):
             return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=sentences("No data was restored.", doubt))
         return restore_source_in(store, manifest)
     if isinstance(search.task, ReplayPod):
         return recovered_source(search, now)
     if isinstance(result, Failed) and result.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.BACKUP_NOT_FOUND):
-        advice = f"Create another {restore.kind}, with location.name if you want to choose the backup."
+        advice = f"Create another {restore.kind}, with from.name if you want to choose the backup."
         message = sentences("No data was restored.", result.message, advice)
         return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
     cause = search.describe_problem(now)
@@ -87,22 +72,26 @@ def found_source(
 
 def _describe_doubt(restore: AnyRestore, manifest: Mapping[str, Any], replaced: EtcdCluster) -> str:
     """Return why a backup that the user has not named should not replace the cluster's data, or ""."""
-    source, target = restore.spec.from_, restore.spec.recovery_target
+    source = restore.spec.from_
     backup = manifest["replayed_from"] or manifest["name"]
-    if source.backup_ref or (source.location and source.location.name):
+    if source.backup_ref or source.name:
         return ""
-    if source.location and not _is_backup_of(manifest, replaced):
+    if source.store and not _is_backup_of(manifest, replaced):
         return (
             f"Backup {backup} is from {manifest['namespace']}/{manifest['cluster']}, and unrelated to the data of "
             f"EtcdCluster {replaced.metadata.name}. Check the store's prefix or path. To use that backup, create "
-            f"another {restore.kind} with location.name."
+            f"another {restore.kind} with from.name."
         )
     # The store does not show a restore that happened while nothing was recorded.
-    if target and target.latest and manifest["cluster_id"] in former_cluster_ids(replaced.status.restore_history or ()):
+    if (
+        source.is_latest
+        and manifest["replayed_from"]
+        and manifest["cluster_id"] in former_cluster_ids(replaced.status.restore_history or ())
+    ):
         return (
             f"The recording ends at {manifest['started_at']}, and EtcdCluster {replaced.metadata.name} was restored or "
             f"recovered after that. To return to the end of that recording, create another {restore.kind} with "
-            f"{backup} in from.backupRef or from.location.name."
+            f"{backup} in from.name."
         )
     return ""
 

@@ -153,7 +153,7 @@ def _describe_nearest(target: Target, bases: Sequence[Base], recording: Recordin
         higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
         points = [f"revision {point}" for point in (lower, higher) if point]
     if not points:
-        return "No period is recorded yet. Restore a backup without recoveryTarget."
+        return "No period is recorded yet. Restore a backup by its name."
     if len(points) == 1:
         return f"The nearest recoverable point is {points[0]}."
     return f"The nearest recoverable points are {' and '.join(points)}."

@@ -33,7 +33,6 @@ USER_ANNOTATIONS = {
 #: The annotations that the operator sets on its own resources.
 _INTERNAL_ANNOTATIONS = {
     n.RESTORE,
-    n.CREATED_BY_RESTORE,
     n.FINISHED_REQUEST,
     n.BACKUP_ID,
     n.RESTORE_HISTORY,

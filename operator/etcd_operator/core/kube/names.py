@@ -84,8 +84,6 @@ EXTRA_ANNOTATIONS = f"{GROUP}/extra-annotations"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims: the restore history, see `restore_history`.
 #: On an EtcdBackup: the cluster IDs in that history when the backup was taken.
 RESTORE_HISTORY = f"{GROUP}/restore-history"
-#: On an EtcdCluster that an EtcdRestore created: the request ID of that EtcdRestore.
-CREATED_BY_RESTORE = f"{GROUP}/created-by-restore"
 #: On a finished EtcdRestore: its request ID. Unlike the status, an annotation survives an export and import.
 FINISHED_REQUEST = f"{GROUP}/finished-request"
 #: On a finished EtcdBackup: `NAMESPACE/NAME/ID` of its stored backup, see `core.backup.identity`.

@@ -2273,385 +2273,35 @@ spec:
                       message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name
                         the backup
                       rule: '!has(self.decryption) || has(self.from)'
-                    - fieldPath: .from.location
-                      message: must specify exactly one of name or snapshot
-                      rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.location) || has(self.from.location.name)
-                        || has(self.from.location.snapshot)
-                    - fieldPath: .from.scheduleRef
-                      message: requires spec.bootstrap.recoveryTarget. To start from one of the schedule's backups,
-                        use backupRef
-                      rule: has(self.recoveryTarget) || !has(self.from) || !has(self.from.scheduleRef)
-                    - fieldPath: .recoveryTarget
-                      message: requires spec.bootstrap.from with a schedule, a store, or a backup of a schedule
-                      rule: '!has(self.recoveryTarget) || has(self.from) && (!has(self.from.location) || !has(self.from.location.snapshot))'
                   properties:
                     from:
                       description: |-
-                        Backup that provides the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
+                        Source of the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
                         Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
                       type: object
                       x-kubernetes-validations:
-                        - message: must specify exactly one of location, backupRef or scheduleRef
-                          rule: '[has(self.location), has(self.backupRef), has(self.scheduleRef)].exists_one(isSet,
+                        - message: must specify exactly one of backupRef, scheduleRef or store
+                          rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet,
                             isSet)'
+                        - fieldPath: .backupRef
+                          message: cannot be combined with name, time or revision. To recover later writes, use
+                            scheduleRef or store
+                          rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                        - fieldPath: .snapshot
+                          message: requires store, which says where the file is. Use it instead of backupRef or
+                            scheduleRef
+                          rule: '!has(self.snapshot) || has(self.store)'
+                        - fieldPath: .snapshot
+                          message: cannot be combined with name, time or revision, because a file is imported as
+                            it is. Remove those fields
+                          rule: '!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                        - fieldPath: .revision
+                          message: cannot be combined with time. Remove one of them
+                          rule: '!has(self.time) || !has(self.revision)'
                       properties:
-                        location:
-                          description: Location of a stored backup, for example from another Kubernetes cluster,
-                            or of a snapshot file to import.
-                          type: object
-                          required:
-                            - store
-                          x-kubernetes-validations:
-                            - message: must specify exactly one of name or snapshot
-                              rule: '!has(self.name) || !has(self.snapshot)'
-                          properties:
-                            store:
-                              description: Storage that contains the backup.
-                              type: object
-                              x-kubernetes-validations:
-                                - message: must specify exactly one of s3, gcs, azure or volume
-                                  rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
-                                    isSet)'
-                              properties:
-                                s3:
-                                  description: Amazon S3 or an S3-compatible service.
-                                  type: object
-                                  required:
-                                    - bucket
-                                  x-kubernetes-validations:
-                                    - fieldPath: .pathStyle
-                                      message: must be true if endpoint is an IP address
-                                      rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
-                                    - fieldPath: .kmsKeyID
-                                      message: requires serverSideEncryption aws:kms or aws:kms:dsse
-                                      rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
-                                        != ''AES256'''
-                                    - fieldPath: .caRef
-                                      message: has no effect on an http:// endpoint, which is not encrypted. Use
-                                        an https:// endpoint, or omit caRef
-                                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                    - fieldPath: .storageClass
-                                      message: must not be an archive class, whose objects can be neither verified
-                                        nor restored without a retrieval request
-                                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
-                                        ''DEEP_ARCHIVE''])'
-                                  properties:
-                                    prefix:
-                                      description: Prefix for object names, such as tenant-a/.
-                                      type: string
-                                      maxLength: 256
-                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                      default: ''
-                                    caRef:
-                                      description: Secret with the CA certificate of the server or the proxy in
-                                        ca.crt. Not needed for a publicly trusted CA.
-                                      type: object
-                                      required:
-                                        - name
-                                      properties:
-                                        name:
-                                          description: Name of the object.
-                                          type: string
-                                          minLength: 1
-                                          maxLength: 253
-                                    proxyURL:
-                                      description: |-
-                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                      type: string
-                                      maxLength: 300
-                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                    storageClass:
-                                      description: |-
-                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                        Defaults to that of the store. The class must allow reads at any time.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 63
-                                      pattern: ^[A-Za-z0-9_-]+$
-                                    serviceAccountName:
-                                      description: ServiceAccount that provides the cloud identity for accessing
-                                        the store. It needs no RBAC permissions.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                    bucket:
-                                      description: Name of the bucket, which must exist.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 222
-                                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                    region:
-                                      description: The bucket's region.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 63
-                                      pattern: ^[A-Za-z0-9-]+$
-                                      default: us-east-1
-                                    endpoint:
-                                      description: URL of an S3-compatible service, such as https://s3.example:9000.
-                                        Omit for Amazon S3.
-                                      type: string
-                                      maxLength: 512
-                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                    pathStyle:
-                                      description: Whether to put the bucket name in the request path, which all
-                                        servers support, instead of the host name.
-                                      type: boolean
-                                      default: true
-                                    credentialsRef:
-                                      description: |-
-                                        Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
-
-                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                      type: object
-                                      required:
-                                        - name
-                                      properties:
-                                        name:
-                                          description: Name of the object.
-                                          type: string
-                                          minLength: 1
-                                          maxLength: 253
-                                    checksum:
-                                      description: |-
-                                        Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
-
-                                        If omitted, an upload has the header, and is repeated without it if the store rejects the request.
-                                      type: string
-                                      enum:
-                                        - SHA256
-                                        - None
-                                    serverSideEncryption:
-                                      description: Encryption that uploads request from the store. If omitted, the
-                                        default of the bucket applies.
-                                      type: string
-                                      enum:
-                                        - AES256
-                                        - aws:kms
-                                        - aws:kms:dsse
-                                    kmsKeyID:
-                                      description: ID, alias or ARN of the KMS key for serverSideEncryption. If
-                                        omitted, the store chooses the key.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 512
-                                      pattern: ^[A-Za-z0-9:/_.-]+$
-                                gcs:
-                                  description: Google Cloud Storage.
-                                  type: object
-                                  required:
-                                    - bucket
-                                  properties:
-                                    prefix:
-                                      description: Prefix for object names, such as tenant-a/.
-                                      type: string
-                                      maxLength: 256
-                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                      default: ''
-                                    caRef:
-                                      description: Secret with the CA certificate of the server or the proxy in
-                                        ca.crt. Not needed for a publicly trusted CA.
-                                      type: object
-                                      required:
-                                        - name
-                                      properties:
-                                        name:
-                                          description: Name of the object.
-                                          type: string
-                                          minLength: 1
-                                          maxLength: 253
-                                    proxyURL:
-                                      description: |-
-                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                      type: string
-                                      maxLength: 300
-                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                    storageClass:
-                                      description: |-
-                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                        Defaults to that of the store. The class must allow reads at any time.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 63
-                                      pattern: ^[A-Za-z0-9_-]+$
-                                    serviceAccountName:
-                                      description: ServiceAccount that provides the cloud identity for accessing
-                                        the store. It needs no RBAC permissions.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                    bucket:
-                                      description: Name of the bucket, which must exist.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 222
-                                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                    credentialsRef:
-                                      description: |-
-                                        Secret with a Google service account key in credentials.json.
-
-                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                      type: object
-                                      required:
-                                        - name
-                                      properties:
-                                        name:
-                                          description: Name of the object.
-                                          type: string
-                                          minLength: 1
-                                          maxLength: 253
-                                azure:
-                                  description: Azure Blob Storage.
-                                  type: object
-                                  required:
-                                    - account
-                                    - container
-                                  x-kubernetes-validations:
-                                    - fieldPath: .caRef
-                                      message: has no effect on an http:// endpoint, which is not encrypted. Use
-                                        an https:// endpoint, or omit caRef
-                                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                    - fieldPath: .storageClass
-                                      message: must not be an archive class, whose objects can be neither verified
-                                        nor restored without a retrieval request
-                                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
-                                  properties:
-                                    prefix:
-                                      description: Prefix for object names, such as tenant-a/.
-                                      type: string
-                                      maxLength: 256
-                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                      default: ''
-                                    caRef:
-                                      description: Secret with the CA certificate of the server or the proxy in
-                                        ca.crt. Not needed for a publicly trusted CA.
-                                      type: object
-                                      required:
-                                        - name
-                                      properties:
-                                        name:
-                                          description: Name of the object.
-                                          type: string
-                                          minLength: 1
-                                          maxLength: 253
-                                    proxyURL:
-                                      description: |-
-                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                      type: string
-                                      maxLength: 300
-                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                    storageClass:
-                                      description: |-
-                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                        Defaults to that of the store. The class must allow reads at any time.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 63
-                                      pattern: ^[A-Za-z0-9_-]+$
-                                    serviceAccountName:
-                                      description: ServiceAccount that provides the cloud identity for accessing
-                                        the store. It needs no RBAC permissions.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                    account:
-                                      description: Name of the storage account.
-                                      type: string
-                                      minLength: 3
-                                      maxLength: 24
-                                      pattern: ^[a-z0-9]+$
-                                    container:
-                                      description: Name of the container, which must exist.
-                                      type: string
-                                      minLength: 3
-                                      maxLength: 63
-                                      pattern: ^[a-z0-9][a-z0-9-]*$
-                                    endpoint:
-                                      description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
-                                      type: string
-                                      maxLength: 512
-                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                    credentialsRef:
-                                      description: |-
-                                        Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
-
-                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                      type: object
-                                      required:
-                                        - name
-                                      properties:
-                                        name:
-                                          description: Name of the object.
-                                          type: string
-                                          minLength: 1
-                                          maxLength: 253
-                                volume:
-                                  description: A PersistentVolumeClaim in the same namespace.
-                                  type: object
-                                  required:
-                                    - claimName
-                                  properties:
-                                    claimName:
-                                      description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient,
-                                        because a restore mounts it in only one pod.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                    path:
-                                      description: Directory on the volume. It is created if it does not exist.
-                                      type: string
-                                      maxLength: 256
-                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
-                                      default: ''
-                            name:
-                              description: |-
-                                Name of the EtcdBackup that created the backup.
-
-                                The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
-                              type: string
-                              minLength: 1
-                              maxLength: 253
-                              pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
-                            snapshot:
-                              description: A snapshot file to import, instead of a backup that this operator created.
-                              type: object
-                              required:
-                                - path
-                              properties:
-                                path:
-                                  description: |-
-                                    Path of the file, relative to the store's prefix or directory.
-
-                                    The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
-                                  type: string
-                                  maxLength: 253
-                                  pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@,
-                                    ()-]*)*$
-                                sha256:
-                                  description: Expected SHA-256 digest of the file as it is stored, which sha256sum
-                                    prints. Any other file is rejected.
-                                  type: string
-                                  maxLength: 64
-                                  pattern: ^[0-9A-Fa-f]{64}$
-                                allowMissingChecksum:
-                                  description: |-
-                                    Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
-
-                                    Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
-                                  type: boolean
-                                  default: false
                         backupRef:
-                          description: An EtcdBackup in the same namespace. Bootstrap waits until it exists and
+                          description: An EtcdBackup in the same namespace. The restore waits until it exists and
                             is Completed.
                           type: object
                           required:
@@ -2663,7 +2313,7 @@ spec:
                               minLength: 1
                               maxLength: 253
                         scheduleRef:
-                          description: An EtcdBackupSchedule in the same namespace. It requires spec.bootstrap.recoveryTarget.
+                          description: An EtcdBackupSchedule in the same namespace, whose store has the data.
                           type: object
                           required:
                             - name
@@ -2673,19 +2323,353 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
-                    recoveryTarget:
-                      description: Point in time to recover, from the segments of a schedule with spec.continuous.
-                        Immutable after bootstrap.
-                      type: object
-                      x-kubernetes-validations:
-                        - message: must specify exactly one of time, revision or latest
-                          rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
-                        - fieldPath: .latest
-                          message: must be true or omitted
-                          rule: '!has(self.latest) || self.latest'
-                      properties:
+                        store:
+                          description: Storage that has the data, for example that of another Kubernetes cluster.
+                          type: object
+                          x-kubernetes-validations:
+                            - message: must specify exactly one of s3, gcs, azure or volume
+                              rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                                isSet)'
+                          properties:
+                            s3:
+                              description: Amazon S3 or an S3-compatible service.
+                              type: object
+                              required:
+                                - bucket
+                              x-kubernetes-validations:
+                                - fieldPath: .pathStyle
+                                  message: must be true if endpoint is an IP address
+                                  rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                                - fieldPath: .kmsKeyID
+                                  message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                                  rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                    != ''AES256'''
+                                - fieldPath: .caRef
+                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
+                                    https:// endpoint, or omit caRef
+                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                - fieldPath: .storageClass
+                                  message: must not be an archive class, whose objects can be neither verified nor
+                                    restored without a retrieval request
+                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                    ''DEEP_ARCHIVE''])'
+                              properties:
+                                prefix:
+                                  description: Prefix for object names, such as tenant-a/.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                  default: ''
+                                caRef:
+                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                    Not needed for a publicly trusted CA.
+                                  type: object
+                                  required:
+                                    - name
+                                  properties:
+                                    name:
+                                      description: Name of the object.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                proxyURL:
+                                  description: |-
+                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                  type: string
+                                  maxLength: 300
+                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                storageClass:
+                                  description: |-
+                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                    Defaults to that of the store. The class must allow reads at any time.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z0-9_-]+$
+                                serviceAccountName:
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                bucket:
+                                  description: Name of the bucket, which must exist.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 222
+                                  pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                region:
+                                  description: The bucket's region.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z0-9-]+$
+                                  default: us-east-1
+                                endpoint:
+                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                    Omit for Amazon S3.
+                                  type: string
+                                  maxLength: 512
+                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                pathStyle:
+                                  description: Whether to put the bucket name in the request path, which all servers
+                                    support, instead of the host name.
+                                  type: boolean
+                                  default: true
+                                credentialsRef:
+                                  description: |-
+                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
+
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                                  type: object
+                                  required:
+                                    - name
+                                  properties:
+                                    name:
+                                      description: Name of the object.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                checksum:
+                                  description: |-
+                                    Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+                                    If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+                                  type: string
+                                  enum:
+                                    - SHA256
+                                    - None
+                                serverSideEncryption:
+                                  description: Encryption that uploads request from the store. If omitted, the default
+                                    of the bucket applies.
+                                  type: string
+                                  enum:
+                                    - AES256
+                                    - aws:kms
+                                    - aws:kms:dsse
+                                kmsKeyID:
+                                  description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                    the store chooses the key.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 512
+                                  pattern: ^[A-Za-z0-9:/_.-]+$
+                            gcs:
+                              description: Google Cloud Storage.
+                              type: object
+                              required:
+                                - bucket
+                              properties:
+                                prefix:
+                                  description: Prefix for object names, such as tenant-a/.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                  default: ''
+                                caRef:
+                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                    Not needed for a publicly trusted CA.
+                                  type: object
+                                  required:
+                                    - name
+                                  properties:
+                                    name:
+                                      description: Name of the object.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                proxyURL:
+                                  description: |-
+                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                  type: string
+                                  maxLength: 300
+                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                storageClass:
+                                  description: |-
+                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                    Defaults to that of the store. The class must allow reads at any time.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z0-9_-]+$
+                                serviceAccountName:
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                bucket:
+                                  description: Name of the bucket, which must exist.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 222
+                                  pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                credentialsRef:
+                                  description: |-
+                                    Secret with a Google service account key in credentials.json.
+
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                                  type: object
+                                  required:
+                                    - name
+                                  properties:
+                                    name:
+                                      description: Name of the object.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                            azure:
+                              description: Azure Blob Storage.
+                              type: object
+                              required:
+                                - account
+                                - container
+                              x-kubernetes-validations:
+                                - fieldPath: .caRef
+                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
+                                    https:// endpoint, or omit caRef
+                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                - fieldPath: .storageClass
+                                  message: must not be an archive class, whose objects can be neither verified nor
+                                    restored without a retrieval request
+                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                              properties:
+                                prefix:
+                                  description: Prefix for object names, such as tenant-a/.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                  default: ''
+                                caRef:
+                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                    Not needed for a publicly trusted CA.
+                                  type: object
+                                  required:
+                                    - name
+                                  properties:
+                                    name:
+                                      description: Name of the object.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                proxyURL:
+                                  description: |-
+                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                  type: string
+                                  maxLength: 300
+                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                storageClass:
+                                  description: |-
+                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                    Defaults to that of the store. The class must allow reads at any time.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z0-9_-]+$
+                                serviceAccountName:
+                                  description: ServiceAccount that provides the cloud identity for accessing the
+                                    store. It needs no RBAC permissions.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                account:
+                                  description: Name of the storage account.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 24
+                                  pattern: ^[a-z0-9]+$
+                                container:
+                                  description: Name of the container, which must exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 63
+                                  pattern: ^[a-z0-9][a-z0-9-]*$
+                                endpoint:
+                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                                  type: string
+                                  maxLength: 512
+                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                credentialsRef:
+                                  description: |-
+                                    Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
+
+                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                                  type: object
+                                  required:
+                                    - name
+                                  properties:
+                                    name:
+                                      description: Name of the object.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                            volume:
+                              description: A PersistentVolumeClaim in the same namespace.
+                              type: object
+                              required:
+                                - claimName
+                              properties:
+                                claimName:
+                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                    a restore mounts it in only one pod.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                path:
+                                  description: Directory on the volume. It is created if it does not exist.
+                                  type: string
+                                  maxLength: 256
+                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                                  default: ''
+                        name:
+                          description: |-
+                            Name of a stored backup, which is that of the EtcdBackup that created it.
+
+                            With time or revision, the recovery starts from this backup and adds the writes that were recorded after it.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                        snapshot:
+                          description: A snapshot file in store to import, instead of a backup that this operator
+                            created.
+                          type: object
+                          required:
+                            - path
+                          properties:
+                            path:
+                              description: |-
+                                Path of the file, relative to the store's prefix or directory.
+
+                                The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
+                              type: string
+                              maxLength: 253
+                              pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                            sha256:
+                              description: Expected SHA-256 digest of the file as it is stored, which sha256sum
+                                prints. Any other file is rejected.
+                              type: string
+                              maxLength: 64
+                              pattern: ^[0-9A-Fa-f]{64}$
+                            allowMissingChecksum:
+                              description: |-
+                                Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+                                Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+                              type: boolean
+                              default: false
                         time:
-                          description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                          description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                            continuous backup.
                           type: string
                           format: date-time
                           maxLength: 64
@@ -2694,9 +2678,6 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 9007199254740992
-                        latest:
-                          description: Set to true to recover all writes that were recorded.
-                          type: boolean
                     decryption:
                       description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
                         this field and the Secret.
@@ -3655,6 +3636,4 @@ spec:
               message: is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore
               rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))
                 == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from)) && (!has(self.spec.bootstrap)
-                || !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from &&
-                has(self.spec.bootstrap.recoveryTarget) == has(oldSelf.spec.bootstrap.recoveryTarget) && (!has(self.spec.bootstrap.recoveryTarget)
-                || self.spec.bootstrap.recoveryTarget == oldSelf.spec.bootstrap.recoveryTarget))'
+                || !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)'

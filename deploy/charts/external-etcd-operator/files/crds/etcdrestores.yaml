@@ -50,7 +50,7 @@ spec:
       schema:
         openAPIV3Schema:
           description: |-
-            EtcdRestore restores a backup once, into an existing or a new EtcdCluster.
+            EtcdRestore restores a backup once, into an EtcdCluster.
 
             Deleting it before the members switch to the restored data cancels the restore. After that point, the restore continues. Recreating it with the same name and backup does not repeat the restore.
           type: object
@@ -67,26 +67,8 @@ spec:
               description: Desired state of the restore.
               type: object
               required:
+                - clusterRef
                 - from
-              x-kubernetes-validations:
-                - message: must specify exactly one of clusterRef or newCluster
-                  rule: '[has(self.clusterRef), has(self.newCluster)].exists_one(isSet, isSet)'
-                - message: 'is immutable: delete this EtcdRestore and create another'
-                  rule: has(self.clusterRef) == has(oldSelf.clusterRef)
-                - fieldPath: .recoveryTarget
-                  message: 'is immutable: delete this object and create another'
-                  rule: has(self.recoveryTarget) == has(oldSelf.recoveryTarget)
-                - fieldPath: .from.location
-                  message: must specify exactly one of name, snapshot or latest
-                  rule: has(self.recoveryTarget) || !has(self.from.location) || has(self.from.location.name) ||
-                    has(self.from.location.snapshot) || has(self.from.location.latest)
-                - fieldPath: .recoveryTarget
-                  message: cannot be combined with from.location.snapshot or from.location.latest
-                  rule: '!has(self.recoveryTarget) || !has(self.from.location) || !has(self.from.location.snapshot)
-                    && !has(self.from.location.latest)'
-                - message: 'rollback must be false if newCluster is set: a new cluster has no previous data. To
-                    undo the restore, delete the EtcdCluster'
-                  rule: '!has(self.newCluster) || !self.rollback'
               properties:
                 clusterRef:
                   description: |-
@@ -105,49 +87,33 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
-                newCluster:
-                  description: EtcdCluster to create from the backup, instead of clusterRef. Deleting the EtcdRestore
-                    does not delete it.
-                  type: object
-                  required:
-                    - name
-                  properties:
-                    name:
-                      description: Name of the new EtcdCluster. Immutable.
-                      type: string
-                      minLength: 1
-                      maxLength: 48
-                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
-                      x-kubernetes-validations:
-                        - message: 'is immutable: delete this EtcdRestore and create another'
-                          rule: self == oldSelf
-                    spec:
-                      description: |-
-                        Spec of the new EtcdCluster. If the spec is rejected, you can correct it here. Later, edit the EtcdCluster.
-
-                        The etcd minor version must be the same as that of the backup, or higher. The spec can have at most 128 KiB as JSON.
-                      type: object
-                      x-kubernetes-preserve-unknown-fields: true
-                      properties:
-                        bootstrap:
-                          description: 'Managed by the operator and cannot be set: use spec.from.'
-                          type: object
-                          x-kubernetes-validations:
-                            - message: 'is managed by the operator: use spec.from'
-                              rule: 'false'
-                          x-kubernetes-preserve-unknown-fields: true
                 from:
-                  description: Backup to restore. Exactly one field must be set. Immutable.
+                  description: Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it
+                    is the latest. Immutable.
                   type: object
                   x-kubernetes-validations:
-                    - message: must specify exactly one of backupRef, scheduleRef or location
-                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.location)].exists_one(isSet,
-                        isSet)'
-                    - message: 'is immutable: delete this object and create another'
+                    - message: must specify exactly one of backupRef, scheduleRef or store
+                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                    - fieldPath: .backupRef
+                      message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                        or store
+                      rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                    - fieldPath: .snapshot
+                      message: requires store, which says where the file is. Use it instead of backupRef or scheduleRef
+                      rule: '!has(self.snapshot) || has(self.store)'
+                    - fieldPath: .snapshot
+                      message: cannot be combined with name, time or revision, because a file is imported as it
+                        is. Remove those fields
+                      rule: '!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)'
+                    - fieldPath: .revision
+                      message: cannot be combined with time. Remove one of them
+                      rule: '!has(self.time) || !has(self.revision)'
+                    - message: 'is immutable: delete this EtcdRestore and create another'
                       rule: self == oldSelf
                   properties:
                     backupRef:
-                      description: An EtcdBackup in the same namespace.
+                      description: An EtcdBackup in the same namespace. The restore waits until it exists and is
+                        Completed.
                       type: object
                       required:
                         - name
@@ -158,10 +124,7 @@ spec:
                           minLength: 1
                           maxLength: 253
                     scheduleRef:
-                      description: |-
-                        An EtcdBackupSchedule in the same namespace. Selects its latest successful backup when the restore starts.
-
-                        The restore fails if that backup may lack the data of earlier ones, which the schedule lists in status.heldBackups.
+                      description: An EtcdBackupSchedule in the same namespace, whose store has the data.
                       type: object
                       required:
                         - name
@@ -171,386 +134,352 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
-                    location:
-                      description: Location of a stored backup, for example from another Kubernetes cluster, or
-                        of a snapshot file to import.
+                    store:
+                      description: Storage that has the data, for example that of another Kubernetes cluster.
                       type: object
-                      required:
-                        - store
                       x-kubernetes-validations:
-                        - message: must specify exactly one of name, snapshot or latest
-                          rule: '[has(self.name), has(self.snapshot), has(self.latest)].filter(isSet, isSet).size()
-                            <= 1'
-                        - fieldPath: .latest
-                          message: must be true or omitted
-                          rule: '!has(self.latest) || self.latest'
+                        - message: must specify exactly one of s3, gcs, azure or volume
+                          rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                            isSet)'
                       properties:
-                        store:
-                          description: Storage that contains the backup.
-                          type: object
-                          x-kubernetes-validations:
-                            - message: must specify exactly one of s3, gcs, azure or volume
-                              rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
-                                isSet)'
-                          properties:
-                            s3:
-                              description: Amazon S3 or an S3-compatible service.
-                              type: object
-                              required:
-                                - bucket
-                              x-kubernetes-validations:
-                                - fieldPath: .pathStyle
-                                  message: must be true if endpoint is an IP address
-                                  rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
-                                - fieldPath: .kmsKeyID
-                                  message: requires serverSideEncryption aws:kms or aws:kms:dsse
-                                  rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
-                                    != ''AES256'''
-                                - fieldPath: .caRef
-                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
-                                    https:// endpoint, or omit caRef
-                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                - fieldPath: .storageClass
-                                  message: must not be an archive class, whose objects can be neither verified nor
-                                    restored without a retrieval request
-                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
-                                    ''DEEP_ARCHIVE''])'
-                              properties:
-                                prefix:
-                                  description: Prefix for object names, such as tenant-a/.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                  default: ''
-                                caRef:
-                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                    Not needed for a publicly trusted CA.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                proxyURL:
-                                  description: |-
-                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                  type: string
-                                  maxLength: 300
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                storageClass:
-                                  description: |-
-                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                    Defaults to that of the store. The class must allow reads at any time.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9_-]+$
-                                serviceAccountName:
-                                  description: ServiceAccount that provides the cloud identity for accessing the
-                                    store. It needs no RBAC permissions.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                bucket:
-                                  description: Name of the bucket, which must exist.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 222
-                                  pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                region:
-                                  description: The bucket's region.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9-]+$
-                                  default: us-east-1
-                                endpoint:
-                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
-                                    Omit for Amazon S3.
-                                  type: string
-                                  maxLength: 512
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                pathStyle:
-                                  description: Whether to put the bucket name in the request path, which all servers
-                                    support, instead of the host name.
-                                  type: boolean
-                                  default: true
-                                credentialsRef:
-                                  description: |-
-                                    Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
-
-                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                checksum:
-                                  description: |-
-                                    Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
-
-                                    If omitted, an upload has the header, and is repeated without it if the store rejects the request.
-                                  type: string
-                                  enum:
-                                    - SHA256
-                                    - None
-                                serverSideEncryption:
-                                  description: Encryption that uploads request from the store. If omitted, the default
-                                    of the bucket applies.
-                                  type: string
-                                  enum:
-                                    - AES256
-                                    - aws:kms
-                                    - aws:kms:dsse
-                                kmsKeyID:
-                                  description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
-                                    the store chooses the key.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 512
-                                  pattern: ^[A-Za-z0-9:/_.-]+$
-                            gcs:
-                              description: Google Cloud Storage.
-                              type: object
-                              required:
-                                - bucket
-                              properties:
-                                prefix:
-                                  description: Prefix for object names, such as tenant-a/.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                  default: ''
-                                caRef:
-                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                    Not needed for a publicly trusted CA.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                proxyURL:
-                                  description: |-
-                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                  type: string
-                                  maxLength: 300
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                storageClass:
-                                  description: |-
-                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                    Defaults to that of the store. The class must allow reads at any time.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9_-]+$
-                                serviceAccountName:
-                                  description: ServiceAccount that provides the cloud identity for accessing the
-                                    store. It needs no RBAC permissions.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                bucket:
-                                  description: Name of the bucket, which must exist.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 222
-                                  pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
-                                credentialsRef:
-                                  description: |-
-                                    Secret with a Google service account key in credentials.json.
-
-                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                            azure:
-                              description: Azure Blob Storage.
-                              type: object
-                              required:
-                                - account
-                                - container
-                              x-kubernetes-validations:
-                                - fieldPath: .caRef
-                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
-                                    https:// endpoint, or omit caRef
-                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
-                                - fieldPath: .storageClass
-                                  message: must not be an archive class, whose objects can be neither verified nor
-                                    restored without a retrieval request
-                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
-                              properties:
-                                prefix:
-                                  description: Prefix for object names, such as tenant-a/.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
-                                  default: ''
-                                caRef:
-                                  description: Secret with the CA certificate of the server or the proxy in ca.crt.
-                                    Not needed for a publicly trusted CA.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                                proxyURL:
-                                  description: |-
-                                    URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
-
-                                    If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
-                                  type: string
-                                  maxLength: 300
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
-                                storageClass:
-                                  description: |-
-                                    Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
-
-                                    Defaults to that of the store. The class must allow reads at any time.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 63
-                                  pattern: ^[A-Za-z0-9_-]+$
-                                serviceAccountName:
-                                  description: ServiceAccount that provides the cloud identity for accessing the
-                                    store. It needs no RBAC permissions.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                account:
-                                  description: Name of the storage account.
-                                  type: string
-                                  minLength: 3
-                                  maxLength: 24
-                                  pattern: ^[a-z0-9]+$
-                                container:
-                                  description: Name of the container, which must exist.
-                                  type: string
-                                  minLength: 3
-                                  maxLength: 63
-                                  pattern: ^[a-z0-9][a-z0-9-]*$
-                                endpoint:
-                                  description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
-                                  type: string
-                                  maxLength: 512
-                                  pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
-                                credentialsRef:
-                                  description: |-
-                                    Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
-
-                                    If omitted, pods use the cloud identity of serviceAccountName or of their node.
-                                  type: object
-                                  required:
-                                    - name
-                                  properties:
-                                    name:
-                                      description: Name of the object.
-                                      type: string
-                                      minLength: 1
-                                      maxLength: 253
-                            volume:
-                              description: A PersistentVolumeClaim in the same namespace.
-                              type: object
-                              required:
-                                - claimName
-                              properties:
-                                claimName:
-                                  description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
-                                    a restore mounts it in only one pod.
-                                  type: string
-                                  minLength: 1
-                                  maxLength: 253
-                                path:
-                                  description: Directory on the volume. It is created if it does not exist.
-                                  type: string
-                                  maxLength: 256
-                                  pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
-                                  default: ''
-                        name:
-                          description: |-
-                            Name of the EtcdBackup that created the backup.
-
-                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
-                          type: string
-                          minLength: 1
-                          maxLength: 253
-                          pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
-                        snapshot:
-                          description: A snapshot file to import, instead of a backup that this operator created.
+                        s3:
+                          description: Amazon S3 or an S3-compatible service.
                           type: object
                           required:
-                            - path
+                            - bucket
+                          x-kubernetes-validations:
+                            - fieldPath: .pathStyle
+                              message: must be true if endpoint is an IP address
+                              rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                            - fieldPath: .kmsKeyID
+                              message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                              rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                != ''AES256'''
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                ''DEEP_ARCHIVE''])'
                           properties:
-                            path:
-                              description: |-
-                                Path of the file, relative to the store's prefix or directory.
-
-                                The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
+                            prefix:
+                              description: Prefix for object names, such as tenant-a/.
                               type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                              default: ''
+                            caRef:
+                              description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                Not needed for a publicly trusted CA.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            proxyURL:
+                              description: |-
+                                URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                              type: string
+                              maxLength: 300
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            storageClass:
+                              description: |-
+                                Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                Defaults to that of the store. The class must allow reads at any time.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9_-]+$
+                            serviceAccountName:
+                              description: ServiceAccount that provides the cloud identity for accessing the store.
+                                It needs no RBAC permissions.
+                              type: string
+                              minLength: 1
                               maxLength: 253
-                              pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
-                            sha256:
-                              description: Expected SHA-256 digest of the file as it is stored, which sha256sum
-                                prints. Any other file is rejected.
+                            bucket:
+                              description: Name of the bucket, which must exist.
                               type: string
-                              maxLength: 64
-                              pattern: ^[0-9A-Fa-f]{64}$
-                            allowMissingChecksum:
-                              description: |-
-                                Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
-
-                                Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+                              minLength: 1
+                              maxLength: 222
+                              pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            region:
+                              description: The bucket's region.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9-]+$
+                              default: us-east-1
+                            endpoint:
+                              description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
+                                for Amazon S3.
+                              type: string
+                              maxLength: 512
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            pathStyle:
+                              description: Whether to put the bucket name in the request path, which all servers
+                                support, instead of the host name.
                               type: boolean
-                              default: false
-                        latest:
+                              default: true
+                            credentialsRef:
+                              description: |-
+                                Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
+
+                                If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            checksum:
+                              description: |-
+                                Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+                                If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+                              type: string
+                              enum:
+                                - SHA256
+                                - None
+                            serverSideEncryption:
+                              description: Encryption that uploads request from the store. If omitted, the default
+                                of the bucket applies.
+                              type: string
+                              enum:
+                                - AES256
+                                - aws:kms
+                                - aws:kms:dsse
+                            kmsKeyID:
+                              description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                the store chooses the key.
+                              type: string
+                              minLength: 1
+                              maxLength: 512
+                              pattern: ^[A-Za-z0-9:/_.-]+$
+                        gcs:
+                          description: Google Cloud Storage.
+                          type: object
+                          required:
+                            - bucket
+                          properties:
+                            prefix:
+                              description: Prefix for object names, such as tenant-a/.
+                              type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                              default: ''
+                            caRef:
+                              description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                Not needed for a publicly trusted CA.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            proxyURL:
+                              description: |-
+                                URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                              type: string
+                              maxLength: 300
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            storageClass:
+                              description: |-
+                                Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                Defaults to that of the store. The class must allow reads at any time.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9_-]+$
+                            serviceAccountName:
+                              description: ServiceAccount that provides the cloud identity for accessing the store.
+                                It needs no RBAC permissions.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            bucket:
+                              description: Name of the bucket, which must exist.
+                              type: string
+                              minLength: 1
+                              maxLength: 222
+                              pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                            credentialsRef:
+                              description: |-
+                                Secret with a Google service account key in credentials.json.
+
+                                If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                        azure:
+                          description: Azure Blob Storage.
+                          type: object
+                          required:
+                            - account
+                            - container
+                          x-kubernetes-validations:
+                            - fieldPath: .caRef
+                              message: has no effect on an http:// endpoint, which is not encrypted. Use an https://
+                                endpoint, or omit caRef
+                              rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                            - fieldPath: .storageClass
+                              message: must not be an archive class, whose objects can be neither verified nor restored
+                                without a retrieval request
+                              rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                          properties:
+                            prefix:
+                              description: Prefix for object names, such as tenant-a/.
+                              type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                              default: ''
+                            caRef:
+                              description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                Not needed for a publicly trusted CA.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                            proxyURL:
+                              description: |-
+                                URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                              type: string
+                              maxLength: 300
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                            storageClass:
+                              description: |-
+                                Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                Defaults to that of the store. The class must allow reads at any time.
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                              pattern: ^[A-Za-z0-9_-]+$
+                            serviceAccountName:
+                              description: ServiceAccount that provides the cloud identity for accessing the store.
+                                It needs no RBAC permissions.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            account:
+                              description: Name of the storage account.
+                              type: string
+                              minLength: 3
+                              maxLength: 24
+                              pattern: ^[a-z0-9]+$
+                            container:
+                              description: Name of the container, which must exist.
+                              type: string
+                              minLength: 3
+                              maxLength: 63
+                              pattern: ^[a-z0-9][a-z0-9-]*$
+                            endpoint:
+                              description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                              type: string
+                              maxLength: 512
+                              pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                            credentialsRef:
+                              description: |-
+                                Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
+
+                                If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Name of the object.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                        volume:
+                          description: A PersistentVolumeClaim in the same namespace.
+                          type: object
+                          required:
+                            - claimName
+                          properties:
+                            claimName:
+                              description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient, because
+                                a restore mounts it in only one pod.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                            path:
+                              description: Directory on the volume. It is created if it does not exist.
+                              type: string
+                              maxLength: 256
+                              pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                              default: ''
+                    name:
+                      description: |-
+                        Name of a stored backup, which is that of the EtcdBackup that created it.
+
+                        With time or revision, the recovery starts from this backup and adds the writes that were recorded after it.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                    snapshot:
+                      description: A snapshot file in store to import, instead of a backup that this operator created.
+                      type: object
+                      required:
+                        - path
+                      properties:
+                        path:
                           description: |-
-                            Set to true, instead of name, to select the latest backup in the store when the restore starts.
+                            Path of the file, relative to the store's prefix or directory.
 
-                            The restore fails if the store has backups of several clusters, or if the latest one may lack the data of earlier ones. Safety snapshots are not selected.
+                            The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
+                          type: string
+                          maxLength: 253
+                          pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                        sha256:
+                          description: Expected SHA-256 digest of the file as it is stored, which sha256sum prints.
+                            Any other file is rejected.
+                          type: string
+                          maxLength: 64
+                          pattern: ^[0-9A-Fa-f]{64}$
+                        allowMissingChecksum:
+                          description: |-
+                            Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+                            Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
                           type: boolean
-                recoveryTarget:
-                  description: |-
-                    Point in time to recover, from the segments of a schedule with spec.continuous. Immutable.
-
-                    With from.scheduleRef or only a store, the restore selects the backup to start from. The result is stored as a further backup, and status.source has the time and the revision that were reached.
-                  type: object
-                  x-kubernetes-validations:
-                    - message: must specify exactly one of time, revision or latest
-                      rule: '[has(self.time), has(self.revision), has(self.latest)].exists_one(isSet, isSet)'
-                    - fieldPath: .latest
-                      message: must be true or omitted
-                      rule: '!has(self.latest) || self.latest'
-                    - message: 'is immutable: delete this EtcdRestore and create another'
-                      rule: self == oldSelf
-                  properties:
+                          default: false
                     time:
-                      description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z.
+                      description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                        continuous backup.
                       type: string
                       format: date-time
                       maxLength: 64
@@ -559,9 +488,6 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 9007199254740992
-                    latest:
-                      description: Set to true to recover all writes that were recorded.
-                      type: boolean
                 decryption:
                   description: Private keys, which an encrypted backup requires. A change has no effect after the
                     phase Staging has begun.
@@ -588,7 +514,7 @@ spec:
                           maxLength: 253
                 safetySnapshot:
                   description: |-
-                    Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field to false to continue. It does not apply to newCluster, or to a cluster in which every member has lost its data.
+                    Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field to false to continue. It does not apply to a cluster in which every member has lost its data.
 
                     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If none of these exist, it is not encrypted.
                   type: boolean
@@ -601,7 +527,7 @@ spec:
                   description: |-
                     How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
-                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download, so raise it for a large database. With newCluster, it limits only the wait until the EtcdCluster is created. It does not apply to the restore of an EtcdMigration.
+                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download, so raise it for a large database. It does not apply to the restore of an EtcdMigration.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
@@ -983,7 +909,7 @@ spec:
                           description: |-
                             Name of the EtcdBackup that created the backup.
 
-                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted. If NAME.json does not exist, a file with this name is imported as a snapshot.
+                            The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -1119,7 +1045,3 @@ spec:
           x-kubernetes-validations:
             - message: 'metadata.name must have at most 42 characters: the safety snapshot is named after it'
               rule: size(self.metadata.name) <= 42
-            - fieldPath: .spec.newCluster.spec
-              message: has no effect after the EtcdCluster was created. Edit the EtcdCluster instead
-              rule: '!has(self.spec.newCluster) || !has(oldSelf.spec.newCluster) || !has(oldSelf.status) || !has(oldSelf.status.phase)
-                || oldSelf.status.phase == ''Pending'' || self.spec.newCluster == oldSelf.spec.newCluster'

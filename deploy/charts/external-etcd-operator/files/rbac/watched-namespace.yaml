@@ -2,10 +2,9 @@
   resources: [etcdclusters]
   verbs: [get, list, watch]
 # patch: set the finalizers and the restore request annotation.
-# create: used only for an EtcdRestore with spec.newCluster.
 - apiGroups: [externaletcd.io]
   resources: [etcdclusters]
-  verbs: [create, patch]
+  verbs: [patch]
 - apiGroups: [externaletcd.io]
   resources: [etcdbackupschedules, etcdkeyrestores]
   verbs: [get, list, watch]

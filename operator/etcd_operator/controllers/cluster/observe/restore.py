@@ -55,7 +55,7 @@ class RestoreObserver:
 
     async def resolve_backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, Problem | None]:
         """Resolve the bootstrap backup into a restore request or a problem. Both are None if no backup is needed."""
-        if cluster.spec.bootstrap.recovery_target or not (name := bootstrap_backup_name(cluster)):
+        if not (name := bootstrap_backup_name(cluster)):
             return None, None
         raw = await self._kube.get(ETCDBACKUPS, cluster.metadata.namespace, name)
         source = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
@@ -64,9 +64,9 @@ class RestoreObserver:
         return request_for(source, request=BOOTSTRAP_REQUEST_ID, decryption=cluster.spec.bootstrap.decryption), None
 
     async def observe_replay(self, cluster: EtcdCluster, now: datetime) -> InitialReplay:
-        """Read the replay for `spec.bootstrap.recoveryTarget`, which produces the backup to start from."""
+        """Read the replay for `spec.bootstrap.from`, which produces the backup to start from."""
         bootstrap, namespace = cluster.spec.bootstrap, cluster.metadata.namespace
-        if bootstrap.from_ is None or bootstrap.recovery_target is None:
+        if bootstrap.from_ is None or not bootstrap.from_.needs_selection:
             return InitialReplay()
         if cluster.status.bootstrap is not None:
             return InitialReplay(
@@ -76,7 +76,7 @@ class RestoreObserver:
         if isinstance(source, Problem):
             return InitialReplay(problem=source)
         spec = cluster.spec
-        run = recovery_run(cluster, source, bootstrap.recovery_target, bootstrap.decryption, spec, spec.version)
+        run = recovery_run(cluster, source, bootstrap.from_, bootstrap.decryption, spec, spec.version)
         run = await self._store_runs.observe(run)
         if isinstance(result := recovered_source(run, now), Problem):
             return InitialReplay(run=run, problem=result)

@@ -195,7 +195,7 @@ class RestoredKeys:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InitialReplay:
-    """The replay for `spec.bootstrap.recoveryTarget`.
+    """The replay for `spec.bootstrap.from`.
 
     Attributes:
         request, problem: Its result, or why there is none yet.

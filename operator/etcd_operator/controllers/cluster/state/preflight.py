@@ -185,8 +185,8 @@ def _copied_data_blocker(manifest: KubeObject, names: n.Names, scope: Scope) -> 
     message = (
         f"{_describe(manifest)} was created for {source}, but this cluster is {names.address} "
         "(namespace/name/cluster domain). Copied members would disrupt the original, so the operator does not start "
-        "or change them. To clone or move a cluster, take an EtcdBackup of the original and create an EtcdRestore "
-        "with spec.newCluster. If the original is lost, keep these volumes and use its namespace and name."
+        "or change them. To clone or move a cluster, take an EtcdBackup of the original and name it in "
+        "spec.bootstrap.from. If the original is lost, keep these volumes and use its namespace and name."
     )
     if not recorded.endswith(f"/{names.domain}"):
         message += " If this is not a copy, correct the operator's CLUSTER_DOMAIN setting."

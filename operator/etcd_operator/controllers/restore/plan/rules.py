@@ -12,11 +12,10 @@ from datetime import timedelta
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
-from etcd_operator.api.cluster.spec import DEFAULT_VERSION, EtcdCluster
-from etcd_operator.api.limits import NEW_CLUSTER_SPEC_LIMIT, TOO_LARGE
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent
-from etcd_operator.controllers.restore.plan.steps import build_cluster, mark_damaged_backup, set_request, submit
+from etcd_operator.controllers.restore.plan.steps import mark_damaged_backup, set_request, submit
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -40,7 +39,7 @@ _READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
 _SKIP_SNAPSHOT_HINT = "To restore without a safety snapshot, set spec.safetySnapshot to false."
 _NEW_CLUSTER_HINT = (
     "This restore does not replace data that the cluster gets later. To create a cluster from a backup, use "
-    "spec.newCluster, or spec.bootstrap.from in the EtcdCluster."
+    "spec.bootstrap.from in the EtcdCluster."
 )
 
 
@@ -59,7 +58,7 @@ def plan_restore(observed: Observation) -> Plan:
 
 
 def _apply_rules(observed: Observation) -> Plan:
-    for rule in _NEW_CLUSTER_RULES if observed.restore.spec.new_cluster else _IN_PLACE_RULES:
+    for rule in _RULES:
         if outcome := rule(observed):
             return Plan(problem=outcome) if isinstance(outcome, Problem) else outcome
     return Plan()
@@ -124,8 +123,6 @@ def _has_started(observed: Observation) -> bool:
     status = observed.restore.status
     if observed.request or status.completed_at or status.phase in FINISHED_RESTORE_PHASES:
         return True
-    if observed.restore.spec.new_cluster:
-        return status.phase is not None and observed.cluster is not None and observed.cluster.status.restore is not None
     return status.phase == "RollingBack"
 
 
@@ -221,24 +218,15 @@ def _wait_for_bootstrap(observed: Observation) -> Outcome:
 def _check_version(observed: Observation) -> Outcome:
     """Reject an incompatible backup. etcd cannot read data from a later minor version."""
     backup_version = observed.source.etcd_version if isinstance(observed.source, RestoreSource) else None
-    try:
-        # If the backup's version is unknown here, the program that downloads the backup determines it.
-        return version_problem(backup_version or "", _target_version(observed))
-    except ValueError:  # spec.newCluster is not validated yet. The API server rejects an invalid version later.
-        return None
-
-
-def _target_version(observed: Observation) -> str:
-    if new_cluster := observed.restore.spec.new_cluster:
-        return str(new_cluster.spec.get("version") or DEFAULT_VERSION)
     assert observed.cluster is not None
-    return observed.cluster.status.version or observed.cluster.spec.version
+    # If the backup's version is unknown here, the program that downloads the backup determines it.
+    return version_problem(backup_version or "", observed.cluster.status.version or observed.cluster.spec.version)
 
 
 def _check_identity(observed: Observation) -> Outcome:
     """Wait until `spec.decryption` has a private key for an encrypted backup.
 
-    With `spec.from.location`, the backup's public keys are unknown here, so the pod that downloads it checks the key.
+    With `spec.from.store`, the backup's public keys are unknown here, so the pod that downloads it checks the key.
     """
     assert isinstance(observed.source, RestoreSource)
     problem = identity_problem(
@@ -253,7 +241,7 @@ def _record_source(observed: Observation) -> Outcome:
         return None
     assert isinstance(observed.source, RestoreSource)
     message = f"Selected backup {observed.source.location.stored_name}."
-    if observed.restore.spec.recovery_target:
+    if observed.restore.spec.from_.time or observed.restore.spec.from_.revision:
         message = f"Stored the result of the replay as backup {observed.source.location.stored_name}."
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
@@ -336,61 +324,7 @@ def _submit_request(observed: Observation) -> Outcome:
     return Plan(steps=submit(observed, request, Event(type="Normal", reason="Restoring", message=message)))
 
 
-def _check_name_conflict(observed: Observation) -> Outcome:
-    """Reject an existing EtcdCluster that this restore did not create."""
-    if observed.cluster is None or observed.has_created_cluster:
-        return None
-    name = observed.cluster_name
-    message = f"EtcdCluster {name} already exists. Choose another name, or restore it in place with spec.clusterRef."
-    if not observed.cluster.status.bootstrap:
-        message = (
-            f"EtcdCluster {name} already exists but has not bootstrapped. Delete it to let this restore continue, "
-            "unless its volumes have data that you need."
-        )
-    return Problem(reason=RestoreReason.CLUSTER_ALREADY_EXISTS, message=message)
-
-
-def _check_cluster_deleted(observed: Observation) -> Outcome:
-    if observed.cluster is not None or observed.restore.status.phase in (None, "Pending"):
-        return None
-    message = f"EtcdCluster {observed.cluster_name} was deleted. To restore it again, create another EtcdRestore."
-    return Problem(reason=RestoreReason.CLUSTER_DELETED, message=message)
-
-
-def _check_bootstrap_failed(observed: Observation) -> Outcome:
-    """Report a failed bootstrap without ending the restore, because the user can still correct the EtcdCluster."""
-    is_bootstrapping = observed.cluster is not None and not observed.cluster.status.bootstrap
-    if not is_bootstrapping or observed.progress is None or observed.progress.phase != "Failed":
-        return None
-    message = (
-        f"EtcdCluster {observed.cluster_name} cannot bootstrap: {sentences(observed.progress.message)} "
-        "Correct the EtcdCluster, or delete it and create another EtcdRestore."
-    )
-    return Problem(reason=RestoreReason.BOOTSTRAP_FAILED, message=message)
-
-
-def _check_superseded(observed: Observation) -> Outcome:
-    """Detect a later restore. The EtcdCluster reports only its last restore, which has a cluster ID after cutover."""
-    progress = observed.cluster.status.restore if observed.cluster else None
-    if progress is None or progress.id == observed.id or progress.cluster_id is None:
-        return None
-    message = f"Another restore replaced the data of EtcdCluster {observed.cluster_name} before this one completed."
-    return Problem(reason=RestoreReason.SUPERSEDED, message=message)
-
-
-def _create_cluster(observed: Observation) -> Outcome:
-    assert isinstance(observed.source, RestoreSource)
-    new_cluster = observed.restore.spec.new_cluster
-    if observed.cluster is not None:
-        return None
-    if new_cluster and TOO_LARGE in new_cluster.spec:
-        message = NEW_CLUSTER_SPEC_LIMIT.describe("spec.newCluster.spec")
-        return Problem(reason=RestoreReason.REQUEST_REJECTED, message=message)
-    event = Event(type="Normal", reason="ClusterCreated", message=f"Created EtcdCluster {observed.cluster_name}.")
-    return Plan(steps=(Create(manifest=build_cluster(observed, observed.source), may_exist=True, event=event),))
-
-
-_IN_PLACE_RULES: tuple[Rule, ...] = (
+_RULES: tuple[Rule, ...] = (
     _skip_finished_request,
     consent.check_expiry,
     _check_cluster_exists,
@@ -408,19 +342,4 @@ _IN_PLACE_RULES: tuple[Rule, ...] = (
     _record_source,
     _ensure_safety_snapshot,
     _submit_request,
-)
-_NEW_CLUSTER_RULES: tuple[Rule, ...] = (
-    _skip_finished_request,
-    _check_cluster_deleted,
-    consent.check_expiry,
-    _check_name_conflict,
-    _check_cluster_blocked,
-    _check_bootstrap_failed,
-    _check_superseded,
-    _report_progress,
-    _check_source,
-    _check_version,
-    _check_identity,
-    _record_source,
-    _create_cluster,
 )

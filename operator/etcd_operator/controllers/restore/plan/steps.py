@@ -1,14 +1,13 @@
-"""The steps of an EtcdRestore, and the objects that it creates."""
+"""The steps of an EtcdRestore."""
 
 from dataclasses import dataclass, field
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
-from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.restorable import damaged_backup_status
 from etcd_operator.core.kube.conditions import Event, as_json
-from etcd_operator.core.kube.names import CREATED_BY_RESTORE, GROUP, RESTORE_FINALIZER, Manifest
+from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import sentences
 from etcd_operator.core.steps import MergePatch, Step, describe_object, update_metadata
 
@@ -50,23 +49,3 @@ def mark_damaged_backup(observed: Observation) -> tuple[Step, ...]:
     status = damaged_backup_status(EtcdBackup.model_validate(observed.damaged_backup), observed.damage, observed.at)
     reason = f"EtcdRestore {observed.restore.metadata.name} rejected this backup: {sentences(observed.damage)}"
     return (MarkDamaged(backup=observed.damaged_backup, status=as_json(status), reason=reason),)
-
-
-def build_cluster(observed: Observation, source: RestoreSource) -> Manifest:
-    """Build the EtcdCluster for `spec.newCluster`. It has no owner, so it outlives the EtcdRestore."""
-    desired = observed.restore.spec.new_cluster
-    assert desired is not None
-    location = source.location.model_dump(by_alias=True, exclude_none=True, mode="json")
-    bootstrap: Manifest = {"from": {"location": location}}
-    if decryption := observed.restore.spec.decryption:
-        bootstrap["decryption"] = as_json(decryption)
-    return {
-        "apiVersion": f"{GROUP}/v1alpha1",
-        "kind": "EtcdCluster",
-        "metadata": {
-            "name": desired.name,
-            "namespace": observed.restore.metadata.namespace,
-            "annotations": {CREATED_BY_RESTORE: observed.restore.request_id},
-        },
-        "spec": {**desired.spec, "bootstrap": bootstrap},
-    }

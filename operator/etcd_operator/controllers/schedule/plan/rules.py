@@ -110,6 +110,6 @@ def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tupl
 
 
 def paused_for_replay(user: str) -> Problem:
-    """Explain why no backup expires. `user` is the kind and name of the object with a `recoveryTarget`."""
+    """Explain why no backup expires. `user` is the kind and name of the object that has yet to select its backup."""
     message = f"No backup expires while {user} recovers a point in time. If it is stuck, correct or delete it."
     return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=message)

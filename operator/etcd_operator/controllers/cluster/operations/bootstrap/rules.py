@@ -170,7 +170,7 @@ def _has_election_timed_out(state: ClusterState) -> bool:
 
 
 def replay_to_target(state: ClusterState) -> Plan | None:
-    """Run the pod that produces the initial backup for `spec.bootstrap.recoveryTarget`, and delete it afterward."""
+    """Run the pod that produces the initial backup for `spec.bootstrap.from`, and delete it afterward."""
     replay = state.observed.initial_replay
     if replay.run and state.applied.awaits_backup:
         return Plan.if_any(replay.run.steps())

@@ -36,7 +36,6 @@ from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, source_entry
 from etcd_operator.core.helper.pod import Purpose, task_of
-from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp
 
 #: How long the cluster may stay down while an unreachable node does not confirm that its pods have terminated.
@@ -186,8 +185,6 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore) -> set[st
         return entries | {applied.cluster_id + REPLACED_SUFFIX}
     if applied.spec.bootstrap.from_:
         entries.add(bootstrap_history_entry(applied.spec.bootstrap))
-    if creator := state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE):
-        entries.add(creator)
     return entries
 
 

@@ -24,10 +24,10 @@ def requested_restore(state: ClusterState) -> RestoreRequest | None:
     applied, observed = state.applied, state.observed
     if applied.awaits_backup:
         source = applied.spec.bootstrap.from_
-        if source is None or source.location is None or applied.spec.bootstrap.recovery_target:
+        if source is None or source.location is None:
             return observed.backup
         decryption = applied.spec.bootstrap.decryption
-        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location.of_one_backup(), decryption=decryption)
+        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
     return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
 
 
@@ -98,8 +98,6 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
     source = applied.spec.bootstrap.from_
     if source is None or not applied.bootstrapped or applied.restored is not None:
         return False
-    if state.observed.cluster.metadata.annotations.get(n.CREATED_BY_RESTORE) in applied.restore_history:
-        return False  # The same EtcdRestore initialized these volumes. Its schedule may have a newer backup by now.
     if bootstrap_history_entry(applied.spec.bootstrap) in applied.restore_history:
         return False
     reported = status.restore
