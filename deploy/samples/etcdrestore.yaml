@@ -1,4 +1,4 @@
-# Restores the latest successful backup into the existing EtcdCluster "sample".
+# Restores the latest data of a schedule into the existing EtcdCluster "sample".
 # The current data is backed up first, and is retained on the volumes for a rollback.
 apiVersion: externaletcd.io/v1alpha1
 kind: EtcdRestore

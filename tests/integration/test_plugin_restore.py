@@ -76,7 +76,7 @@ def test_file_is_uploaded_and_its_claim_is_announced(
     snapshot.write_bytes(gzip.compress(snapshot.read_bytes()))
     result = plugin.try_run("restore", "a", "--from-file", snapshot, "--name", "r", "--yes", "-o", "json")
     assert result.returncode == 0, result.stderr
-    location = json.loads(result.stdout)["spec"]["from"]["location"]
+    location = json.loads(result.stdout)["spec"]["from"]
     claim = location["store"]["volume"]["claimName"]
     assert (volume / location["snapshot"]["path"]).read_bytes() == snapshot.read_bytes()
     assert remaining(kubectl) == {"PersistentVolumeClaim": claim, "EtcdRestore": "r"}

@@ -82,7 +82,7 @@ def test_agent_of_another_version_is_named(plugin: Plugin, store: Path, monkeypa
 def test_restore_names_the_backup_that_the_user_confirmed(plugin: Plugin, store: Path) -> None:
     result = plugin.try_run("restore", "a", "--store", store, "--latest", "--yes", "-o", "json")
     assert "All data is replaced with backup friday" in result.stderr
-    location = json.loads(result.stdout)["spec"]["from"]["location"]
+    location = json.loads(result.stdout)["spec"]["from"]
     assert (location["name"], location["store"]["s3"]["proxyURL"]) == ("friday", "http://proxy:3128")
 
 

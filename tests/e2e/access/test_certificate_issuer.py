@@ -124,7 +124,7 @@ def test_helpers_and_bindings_work_after_a_switch_to_an_issuer(etcd: Etcd, cert_
     apply_backup(etcd, "old", store)
     wait_backup_state(etcd, "old", "Completed", timeout=90)
     etcd.put("greeting", "new")
-    restore(etcd, "back", **{"clusterRef": {"name": "a"}, "from": {"location": {"store": store, "name": "old"}}})
+    restore(etcd, "back", **{"clusterRef": {"name": "a"}, "from": {"store": store, "name": "old"}})
     wait_restore_state(etcd, "back", "Completed")
     assert etcd.read("greeting") == "old"
 

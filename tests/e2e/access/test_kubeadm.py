@@ -15,14 +15,7 @@ import pytest
 from devtools.kube import is_ready_pod
 from devtools.project import ROOT
 from devtools.s3_server import S3Server
-from e2e.framework.backups import (
-    apply_backup,
-    apply_s3_secrets,
-    restore,
-    s3_store,
-    wait_backup_state,
-    wait_restore_state,
-)
+from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, kill_operator
 from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster
@@ -246,9 +239,8 @@ def test_api_servers_recover_from_backup_in_new_cluster(
     with fresh_namespace(etcd.cluster) as namespace:
         other = Etcd(cluster=etcd.cluster, namespace=namespace, name="sample")
         apply_s3_secrets(other, s3)
-        source = {"location": {"store": s3_store(s3), "name": "of-kubeadm"}}
-        restore(other, "back", newCluster={"name": other.name, "spec": {}}, **{"from": source})
-        wait_restore_state(other, "back", "Completed")
+        source = {"store": s3_store(s3), "name": "of-kubeadm"}
+        other.create(members=3, bootstrap={"from": source})
         get_addresses, stop, reconfigure, create_binding = code_blocks(
             (HOW_TO / "recover-kubeadm.md").read_text(), "sh"
         )

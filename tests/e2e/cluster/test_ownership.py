@@ -60,7 +60,7 @@ def test_copy_in_another_namespace_does_not_start(
         etcd.cluster.wait_for_one(lambda pod: error in exit_message(pod), "pods", namespace, "a-0")
 
         copy.apply(members=1)
-        copy.wait_condition("CopiedData", "spec.newCluster")
+        copy.wait_condition("CopiedData", "spec.bootstrap.from")
         etcd.cluster.wait_until_gone("statefulsets", namespace)
         assert set(copy.claims()) == {"data-a-0"}
         assert copy.condition("Available")["status"] == "False"

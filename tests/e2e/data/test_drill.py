@@ -260,8 +260,9 @@ def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd:
     with fresh_namespace(etcd.cluster) as namespace:
         new = replace(etcd, namespace=namespace)
         apply_s3_secrets(new, s3)
-        fields = {"from": {"location": {"store": store}}, "recoveryTarget": {"time": timestamp(target)}}
-        restore(new, "back", newCluster={"name": new.name, "spec": {"members": 1}}, **fields)
+        fields = {"from": {"store": store, "time": timestamp(target)}}
+        new.create(members=1)
+        restore(new, "back", clusterRef={"name": new.name}, **fields)
         result = wait_restore_state(new, "back", "Completed")["source"]
         assert (result["revision"], result["keys"]) == (source["revision"], source["keys"])
         keys = Plugin(etcd.cluster.kubeconfig, namespace).run("ctl", "a", "--", "get", "/", "--prefix", "--keys-only")

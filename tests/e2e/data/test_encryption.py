@@ -30,7 +30,7 @@ def test_encrypted_backup_is_restored_only_with_its_key(etcd: Etcd, s3: S3Server
     etcd.put("greeting", "new")
 
     pod_uid = etcd.pods()["a-0"]["metadata"]["uid"]
-    request = {"clusterRef": {"name": "a"}, "from": {"location": {"store": store_of(etcd, s3), "name": "old"}}}
+    request = {"clusterRef": {"name": "a"}, "from": {"store": store_of(etcd, s3), "name": "old"}}
     restore(etcd, "wrong", **request, decryption=wrong, safetySnapshot=False)
     assert "No private key in Secret wrong" in wait_restore_state(etcd, "wrong", "Failed")["message"]
     assert etcd.pods()["a-0"]["metadata"]["uid"] == pod_uid

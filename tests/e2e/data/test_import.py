@@ -32,7 +32,7 @@ def test_snapshot_of_the_oldest_etcd_is_imported_after_a_truncated_file_is_rejec
 
     def import_file(name: str, **snapshot: str) -> None:
         location = {"store": store_of(etcd, s3), "snapshot": snapshot}
-        restore(etcd, name, clusterRef={"name": "a"}, **{"from": {"location": location}})
+        restore(etcd, name, clusterRef={"name": "a"}, **{"from": location})
 
     import_file("broken", path="old/truncated")
     assert "The snapshot is truncated" in wait_restore_state(etcd, "broken", "Failed")["message"]

@@ -69,9 +69,7 @@ def test_backup_seeds_cluster_of_the_next_version_in_another_namespace(etcd: Etc
     with fresh_namespace(etcd.cluster) as namespace:
         other = Etcd(cluster=etcd.cluster, namespace=namespace, name="b")
         apply_s3_secrets(other, s3)
-        spec = {"version": "3.7.3", "members": 1, "storage": {"size": "1Gi"}, "proxy": {"enabled": False}}
-        restore(other, "copy", newCluster={"name": "b", "spec": spec}, **{"from": source})
-        wait_restore_state(other, "copy", "Completed")
+        other.create(members=1, version="3.7.3", bootstrap={"from": source})
         assert other.read("greeting") == "old"
 
 

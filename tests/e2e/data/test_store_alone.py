@@ -49,12 +49,8 @@ def test_backups_are_listed_verified_and_restored_from_the_store_alone(
             True,
         )
 
-        restore(
-            new,
-            "back",
-            newCluster={"name": new.name, "spec": {"members": 1}},
-            **{"from": {"location": {"store": store, "latest": True}}},
-        )
+        restore(new, "back", clusterRef={"name": new.name}, **{"from": {"store": store}})
+        new.create(members=1)
         assert wait_restore_state(new, "back", "Completed")["backup"] == "friday"
         assert new.read("day") == "friday"
 

@@ -103,7 +103,7 @@ def back_up_greeting(etcd: Etcd, s3: S3Server) -> str:
 
 def location_of(etcd: Etcd, s3: S3Server, backup: str) -> Manifest:
     """Refer to a backup by location only, so that its metadata is unknown until the download."""
-    return {"location": {"store": store_of(etcd, s3), "name": backup}}
+    return {"store": store_of(etcd, s3), "name": backup}
 
 
 def start_recording(etcd: Etcd, s3: S3Server) -> None:
@@ -127,6 +127,6 @@ def pass_a_moment() -> str:
 
 def recover_to(etcd: Etcd, moment: str) -> None:
     """Restore in place from the schedule of `start_recording`."""
-    fields = {"from": {"scheduleRef": {"name": etcd.name}}, "recoveryTarget": {"time": moment}}
+    fields = {"from": {"scheduleRef": {"name": etcd.name}, "time": moment}}
     restore(etcd, "point-in-time", clusterRef={"name": etcd.name}, safetySnapshot=False, **fields)
     wait_restore_state(etcd, "point-in-time", "Completed")

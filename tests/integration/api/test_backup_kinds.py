@@ -16,7 +16,7 @@ from support.encryption import IDENTITY, KEY_FILE, OTHER_RECIPIENT, RECIPIENT
 
 Manifest = dict[str, Any]
 STORE = {"s3": {"bucket": "etcd", "prefix": "a/"}}
-LOCATION = {"location": {"store": STORE, "name": "a-20261121-0900"}}
+LOCATION = {"store": STORE, "name": "a-20261121-0900"}
 CLUSTER_REF = {"clusterRef": {"name": "a"}}
 
 
@@ -31,8 +31,7 @@ def schedule(name: str = "a", /, **spec: Any) -> Manifest:
 
 
 def restore(name: str = "a", /, **spec: Any) -> Manifest:
-    target = {} if "newCluster" in spec else CLUSTER_REF
-    return _object("EtcdRestore", name, {**target, "from": LOCATION, **spec})
+    return _object("EtcdRestore", name, {**CLUSTER_REF, "from": LOCATION, **spec})
 
 
 def _object(kind: str, name: str, spec: Manifest) -> Manifest:
@@ -74,40 +73,8 @@ CRON_MESSAGE = "must be a cron expression of five fields"
             (schedule(continuous={"interval": interval}), "spec.continuous.interval", "between 1s and 5m")
             for interval in ("500ms", "6m", "1d")
         ),
-        *(
-            (restore(recoveryTarget=target), "spec.recoveryTarget", "exactly one of time, revision or latest")
-            for target in ({}, {"revision": 7, "latest": True})
-        ),
-        (restore(recoveryTarget={"latest": False}), "spec.recoveryTarget.latest", "must be true or omitted"),
-        (restore(recoveryTarget={"time": "15m ago"}), "spec.recoveryTarget.time", "date-time"),
-        (
-            restore(
-                recoveryTarget={"latest": True},
-                **{"from": {"location": {"store": STORE, "snapshot": {"path": "a.db"}}}},
-            ),
-            "spec.recoveryTarget",
-            "cannot be combined with from.location.snapshot",
-        ),
         (schedule("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
-        (
-            restore(newCluster={"name": "b"}, clusterRef={"name": "a"}),
-            "spec",
-            "must specify exactly one of clusterRef or newCluster",
-        ),
         (restore(timeout="25h"), "spec.timeout", "must be a duration between 30s and 24h"),
-        (restore(newCluster={"name": "B"}), "spec.newCluster.name", "should match"),
-        (restore(newCluster={"name": "b"}, rollback=True), "spec", "rollback must be false if newCluster is set"),
-        (
-            restore(**{"from": {**LOCATION, "backupRef": {"name": "b"}}}),
-            "spec.from",
-            "must specify exactly one of backupRef, scheduleRef or location",
-        ),
-        (restore(**{"from": {}}), "spec.from", "must specify exactly one of backupRef, scheduleRef or location"),
-        (
-            restore(newCluster={"name": "b", "spec": {"bootstrap": {}}}),
-            "spec.newCluster.spec.bootstrap",
-            "use spec.from",
-        ),
         (
             schedule(store={"s3": {"bucket": "etcd", "endpoint": "http://s3", "caRef": {"name": "ca"}}}),
             "spec.store.s3.caRef",
@@ -128,16 +95,6 @@ CRON_MESSAGE = "must be a cron expression of five fields"
             "spec.store.gcs.proxyURL",
             "should match",
         ),
-        (
-            restore(**{"from": {"location": {"store": STORE}}}),
-            "spec.from.location",
-            "exactly one of name, snapshot or latest",
-        ),
-        (
-            restore(**{"from": {"location": {"store": STORE, "latest": False}}}),
-            "spec.from.location.latest",
-            "must be true or omitted",
-        ),
         (restore("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
     ],
 )
@@ -145,6 +102,50 @@ def test_invalid_spec_is_rejected_with_a_clear_message(
     kubectl: Kubectl, manifest: Manifest, field: str, message: str
 ) -> None:
     assert_rejected(kubectl.apply(manifest), field, message)
+
+
+NAMED, FILE, TIME = {"name": "b"}, {"path": "a.db"}, "2026-01-31T14:02:00Z"
+
+
+def with_source(source: Manifest) -> dict[str, Manifest]:
+    """Return an object of each kind that has a source, by the kind."""
+    spec = {**CLUSTER_REF, "from": source}
+    specs = {
+        "EtcdRestore": spec,
+        "EtcdKeyRestore": {**spec, "keys": {"prefix": "/a"}},
+        "EtcdCluster": {"bootstrap": {"from": source}},
+    }
+    return {kind: _object(kind, "a", spec) for kind, spec in specs.items()}
+
+
+@pytest.mark.parametrize(
+    ("source", "field", "message"),
+    [
+        ({}, "", "exactly one of backupRef, scheduleRef or store"),
+        ({"store": STORE, "scheduleRef": NAMED}, "", "exactly one of backupRef, scheduleRef or store"),
+        ({"backupRef": NAMED, "name": "b"}, ".backupRef", "use scheduleRef or store"),
+        ({"backupRef": NAMED, "time": TIME}, ".backupRef", "use scheduleRef or store"),
+        ({"backupRef": NAMED, "revision": 7}, ".backupRef", "use scheduleRef or store"),
+        ({"scheduleRef": NAMED, "snapshot": FILE}, ".snapshot", "requires store"),
+        ({"store": STORE, "snapshot": FILE, "name": "b"}, ".snapshot", "Remove those fields"),
+        ({"store": STORE, "snapshot": FILE, "revision": 7}, ".snapshot", "Remove those fields"),
+        ({"store": STORE, "time": TIME, "revision": 7}, ".revision", "Remove one of them"),
+        ({"store": STORE, "time": "15m ago"}, ".time", "date-time"),
+    ],
+)
+def test_every_kind_rejects_an_invalid_source(kubectl: Kubectl, source: Manifest, field: str, message: str) -> None:
+    for kind, manifest in with_source(source).items():
+        result = kubectl.apply(manifest)
+        assert result.returncode != 0
+        assert f"spec.{'bootstrap.' if kind == 'EtcdCluster' else ''}from{field}: " in result.stderr
+        assert message in result.stderr
+
+
+@pytest.mark.parametrize("place", [{"scheduleRef": NAMED}, {"store": STORE}])
+@pytest.mark.parametrize("point", [{}, NAMED, {"time": TIME}, {"revision": 7}, {**NAMED, "revision": 7}])
+def test_every_kind_accepts_each_place_and_point(kubectl: Kubectl, place: Manifest, point: Manifest) -> None:
+    for manifest in with_source(place | point).values():
+        kubectl.ok("create", "--dry-run=server", "-f", "-", stdin=manifest)
 
 
 @pytest.mark.parametrize("text", ["*/30 * * * *", "0 3 * * mon-fri", "5,35 1-23/2 1 jan,jul *", "@daily"])
@@ -165,9 +166,7 @@ def test_schedule_defaults_retain_all_backups(kubectl: Kubectl) -> None:
         (schedule(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "backups of the previous cluster"),
         (restore(), {"timeout": "1h"}, "spec.timeout", "is immutable"),
         (restore(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "delete this EtcdRestore and create another"),
-        (restore(), {"from": {"location": {"name": "b"}}}, "spec.from", "delete this object and create another"),
-        (restore(), {"clusterRef": None, "newCluster": {"name": "b"}}, "spec", "delete this EtcdRestore and create"),
-        (restore(newCluster={"name": "b"}), {"newCluster": {"name": "c"}}, "spec.newCluster.name", "is immutable"),
+        (restore(), {"from": {"name": "b"}}, "spec.from", "delete this EtcdRestore and create another"),
     ],
 )
 def test_source_and_target_are_immutable(
@@ -193,13 +192,6 @@ def test_managed_fields_date_a_rollback_request(kubectl: Kubectl) -> None:
     tomorrow = metadata.creation_timestamp + timedelta(days=1)
     assert metadata.creation_timestamp <= field_set_at(metadata, "spec", "rollback", now=tomorrow) < tomorrow
     assert field_set_at(metadata, "spec", "decryption", now=tomorrow) == tomorrow
-
-
-def test_new_cluster_spec_is_stored_unchanged(kubectl: Kubectl) -> None:
-    spec = {"members": 5, "options": {"extra": {"pre-vote": True}}}
-    kubectl.ok("apply", "-f", "-", stdin=restore(newCluster={"name": "b", "spec": spec}))
-    live = json.loads(kubectl.ok("get", "etcdrestore", "a", "-o", "json"))
-    assert live["spec"]["newCluster"]["spec"] == spec
 
 
 def test_printer_columns_show_the_status(kubectl: Kubectl) -> None:
@@ -228,18 +220,7 @@ def test_printer_columns_show_the_status(kubectl: Kubectl) -> None:
     assert row.split()[2:4] == ["Completed", "True"]
 
 
-def test_new_cluster_spec_is_immutable_once_the_cluster_exists(kubectl: Kubectl) -> None:
-    kubectl.ok("apply", "-f", "-", stdin=restore(newCluster={"name": "b", "spec": {"members": 1}}))
-    patch = ["patch", "etcdrestore", "a", "--type=merge", "--patch"]
-    kubectl.ok(*patch, json.dumps({"status": {"phase": "Pending"}}), "--subresource=status")
-    kubectl.ok(*patch, json.dumps({"spec": {"newCluster": {"spec": {"members": 3}}}}))
-    kubectl.ok(*patch, json.dumps({"status": {"phase": "Staging"}}), "--subresource=status")
-    kubectl.ok(*patch, json.dumps({"status": {"phase": "Completed"}}), "--subresource=status")
-    result = kubectl(*patch, json.dumps({"spec": {"newCluster": {"spec": {"members": 5}}}}))
-    assert_rejected(result, "spec.newCluster.spec", "Edit the EtcdCluster instead")
-
-
-async def test_misspelled_field_of_new_cluster_is_not_dropped(kube: Kube, namespace: str) -> None:
+async def test_misspelled_field_is_not_dropped(kube: Kube, namespace: str) -> None:
     manifest = _object("EtcdCluster", "b", {"storage": {"storageClass": "fast"}})
     manifest["metadata"]["namespace"] = namespace
     with pytest.raises(Invalid, match=r"spec\.storage\.storageClass"):

@@ -70,7 +70,6 @@ def overrides_to(cluster: str) -> list[Manifest]:
 
 def with_cluster_spec(**spec: Any) -> Iterator[Manifest]:
     yield resource("EtcdCluster", **spec)
-    yield resource("EtcdRestore", clusterRef=None, newCluster={"name": "b", "spec": spec})
 
 
 def with_template(template: Manifest) -> Iterator[Manifest]:
@@ -84,13 +83,13 @@ def with_template(template: Manifest) -> Iterator[Manifest]:
 
 
 def with_store(**store: Any) -> Iterator[Manifest]:
-    source = {"from": {"location": {"store": store, "name": "b"}}}
+    source = {"from": {"store": store, "name": "b"}}
     yield resource("EtcdBackup", store=store)
     yield resource("EtcdBackupSchedule", store=store)
     yield resource("EtcdRestore", None, **source)
     yield resource("EtcdKeyRestore", None, **source)
     yield resource("EtcdCluster", bootstrap=source)
-    snapshot = {"from": {"location": {"store": store, "snapshot": {"path": "old/snapshot.db"}}}}
+    snapshot = {"from": {"store": store, "snapshot": {"path": "old/snapshot.db"}}}
     yield resource("EtcdRestore", None, **snapshot)
     yield resource("EtcdCluster", bootstrap=snapshot)
 
@@ -105,14 +104,13 @@ def with_data_from_claim() -> Iterator[Manifest]:
     claim = {"claimName": "mine"}
     member_file = {"path": "etcd/1/member/snap/db", "allowMissingChecksum": True}
     sources = [
-        {"from": {"location": {"store": {"volume": claim}, "snapshot": member_file}}},
-        {"from": {"location": {"store": {"volume": claim}, "name": "migration-1"}}},
-        merged(uploaded_for("a"), {"from": {"location": {"store": {"volume": {"path": "other"}}}}}),
+        {"from": {"store": {"volume": claim}, "snapshot": member_file}},
+        {"from": {"store": {"volume": claim}, "name": "migration-1"}},
+        merged(uploaded_for("a"), {"from": {"store": {"volume": {"path": "other"}}}}),
         uploaded_for("b"),
     ]
     for source in sources:
         yield resource("EtcdRestore", None, **source)
-        yield resource("EtcdRestore", None, clusterRef=None, newCluster={"name": "b"}, **source)
         yield resource("EtcdCluster", bootstrap=source)
 
 
@@ -122,7 +120,6 @@ def with_identity(secret: Manifest) -> Iterator[Manifest]:
         yield resource(kind, verify="Restore", encryption={"recipients": [RECIPIENT], **keys})
     yield resource("EtcdRestore", decryption=keys)
     yield resource("EtcdKeyRestore", decryption=keys)
-    yield resource("EtcdRestore", clusterRef=None, newCluster={"name": "b"}, decryption=keys)
     yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}, "decryption": keys})
 
 
@@ -168,7 +165,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "Secret theirs", with_store(s3={**STORE["s3"], "caRef": THEIRS})
     yield "Secret theirs", with_identity(THEIRS)
     yield "PersistentVolumeClaim", with_store(volume={"claimName": "data-theirs-0"})
-    yield "from a location on a PersistentVolumeClaim", with_data_from_claim()
+    yield "from a store on a PersistentVolumeClaim", with_data_from_claim()
     yield "Secret theirs", with_tls(mode="Provided", secretRef=THEIRS)
     yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=THEIRS)
     for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
@@ -186,13 +183,15 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
             "may not restore",
             [resource(kind, None, **{"from": {field: THEIRS}}) for kind in ("EtcdRestore", "EtcdKeyRestore")],
         )
-    latest = {"recoveryTarget": {"latest": True}}
-    later_writes = [
-        resource("EtcdRestore", None, **latest),
-        resource("EtcdKeyRestore", None, **latest),
-        resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}, **latest}),
-    ]
-    yield "later writes", later_writes
+    other_backup = {"from": {"scheduleRef": MINE, **THEIRS}}
+    yield (
+        "backup that you may not restore",
+        [
+            resource("EtcdRestore", None, **other_backup),
+            resource("EtcdKeyRestore", None, **other_backup),
+            resource("EtcdCluster", bootstrap=other_backup),
+        ],
+    )
     yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret x-client", [resource("ApiServerBinding", overrides=overrides_to("x"))]
@@ -320,7 +319,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
         {"apiGroups": ["cert-manager.io"], "resources": ["certificaterequests"], "verbs": ["create"]},
     ]
     side = {"mode": "Issuer", "issuerRef": THEIRS, "caSecretRef": THEIRS}
-    source = {"from": {"location": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}}
+    source = {"from": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}
     spec = {"image": {"pullSecrets": [THEIRS]}, "access": {"bindingNamespaces": ["home"]}, "bootstrap": source}
     async with tenancy.user(kube, rules) as user:
         assert not await tenancy.error_of(
@@ -398,13 +397,13 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
         *(
             (
                 "EtcdCluster",
-                {"bootstrap": {"from": {"scheduleRef": MINE}, "recoveryTarget": {"revision": 1}, **fields}},
+                {"bootstrap": {"from": {"scheduleRef": MINE}, **fields}},
                 {"metadata": {"labels": {"team": "a"}}},
-                {"spec": {"bootstrap": {"recoveryTarget": {"revision": 2}}}},
+                {"spec": {"bootstrap": {"from": {"revision": 2}}}},
             )
             for fields in (
                 {"from": {"scheduleRef": THEIRS}},
-                {"from": {"location": {"store": {"s3": {**STORE["s3"], "credentialsRef": THEIRS}}}}},
+                {"from": {"store": {"s3": {**STORE["s3"], "credentialsRef": THEIRS}}}},
                 {"decryption": {"identityRef": THEIRS}},
             )
         ),
@@ -418,9 +417,9 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
         ),
         (
             "EtcdCluster",
-            {"bootstrap": {"from": {"location": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}}},
+            {"bootstrap": {"from": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}},
             {"metadata": {"labels": {"team": "a"}}},
-            {"spec": {"bootstrap": {"from": {"location": {"name": None, "snapshot": {"path": "their/etcd.db"}}}}}},
+            {"spec": {"bootstrap": {"from": {"name": None, "snapshot": {"path": "their/etcd.db"}}}}},
         ),
         *(
             (

@@ -104,6 +104,7 @@ UNNEEDED_PERMISSIONS = (
     "create daemonsets",
     "update persistentvolumeclaims",
     "delete persistentvolumes",
+    "create etcdclusters",
     "delete etcdclusters",
     "update etcdclusters",  # Patch is allowed for the finalizer, because RBAC has no narrower permission.
     "list namespaces",

@@ -6,13 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.binding import ApiServerBindingStatus, InstanceStatus
-from etcd_operator.api.limits import (
-    EXTRA_OPTIONS_LIMIT,
-    NEW_CLUSTER_SPEC_LIMIT,
-    POD_TEMPLATE_LIMIT,
-    TOO_LARGE,
-    FreeFormLimit,
-)
+from etcd_operator.api.limits import EXTRA_OPTIONS_LIMIT, POD_TEMPLATE_LIMIT, TOO_LARGE, FreeFormLimit
 from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.kube.conditions import as_json
 from generate import KINDS
@@ -24,7 +18,7 @@ MINIMAL_SPECS: dict[str, dict[str, Any]] = {
     "EtcdCluster": {},
     "EtcdBackup": {"clusterRef": {"name": "a"}, "store": STORE},
     "EtcdBackupSchedule": {"clusterRef": {"name": "a"}, "store": STORE, "schedule": "@daily"},
-    "EtcdRestore": {"newCluster": {"name": "a"}, "from": {"backupRef": {"name": "a"}}},
+    "EtcdRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "a"}}},
     "EtcdKeyRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "a"}}, "keys": {"prefix": "/a"}},
     "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"manual": {}}},
     "EtcdMigration": {
@@ -78,7 +72,7 @@ def test_every_free_form_field_is_limited_by_the_model(kind: str, path: str) -> 
     assert parsed == {TOO_LARGE: True}
 
 
-@pytest.mark.parametrize("limit", [POD_TEMPLATE_LIMIT, EXTRA_OPTIONS_LIMIT, NEW_CLUSTER_SPEC_LIMIT])
+@pytest.mark.parametrize("limit", [POD_TEMPLATE_LIMIT, EXTRA_OPTIONS_LIMIT])
 @pytest.mark.parametrize("excess", [0, 1])
 def test_free_form_limits(limit: FreeFormLimit, excess: int) -> None:
     depth = limit.max_depth - 1 + excess

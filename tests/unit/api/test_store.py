@@ -34,7 +34,7 @@ def test_location_needs_a_name_or_a_snapshot(fields: dict[str, object]) -> None:
 
 def test_request_id_depends_on_the_snapshot_path_but_not_on_its_checks() -> None:
     def request_id(**snapshot: object) -> str:
-        source = {"location": {"store": {"s3": {"bucket": "b"}}, "snapshot": snapshot}}
+        source = {"store": {"s3": {"bucket": "b"}}, "snapshot": snapshot}
         return EtcdRestore.model_validate({"spec": {"clusterRef": {"name": "a"}, "from": source}}).request_id
 
     assert request_id(path="db") == request_id(path="db", sha256="a" * 64) != request_id(path="other")

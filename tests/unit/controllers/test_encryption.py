@@ -30,7 +30,7 @@ from unit.controllers.schedule.test_controller import World as ScheduleWorld
 KEYS = {"identityRef": {"name": "age-keys"}}
 ENCRYPTION = {"recipients": [RECIPIENT, OTHER_RECIPIENT]}
 TESTED: dict[str, Any] = {"verify": "Restore", "encryption": {**ENCRYPTION, **KEYS}}
-FROM_LOCATION: dict[str, Any] = {"from": {"location": {"store": STORE, "name": BACKUP}}}
+FROM_LOCATION: dict[str, Any] = {"from": {"store": STORE, "name": BACKUP}}
 
 
 def task_of(job: Manifest) -> Any:
@@ -122,7 +122,6 @@ def encrypted_restore(key: str | None = KEY_FILE, **spec: Any) -> RestoreWorld:
     return world
 
 
-@pytest.mark.parametrize("target", [{}, {"newCluster": restores.NEW_CLUSTER}], ids=["in place", "new cluster"])
 @pytest.mark.parametrize(
     ("spec", "key", "reason"),
     [
@@ -134,10 +133,8 @@ def encrypted_restore(key: str | None = KEY_FILE, **spec: Any) -> RestoreWorld:
     ],
     ids=["no field", "no Secret", "public key", "location", "wrong key"],
 )
-def test_restore_changes_nothing_until_it_has_the_key(
-    target: Manifest, spec: Manifest, key: str | None, reason: str
-) -> None:
-    world = encrypted_restore(key, **target, **spec)
+def test_restore_changes_nothing_until_it_has_the_key(spec: Manifest, key: str | None, reason: str) -> None:
+    world = encrypted_restore(key, **spec)
     before = set(world.objects)
     result = world.settle()
     degraded = next(item for item in world.status()["conditions"] if item["type"] == "Degraded")
@@ -149,12 +146,8 @@ def test_restore_changes_nothing_until_it_has_the_key(
     world.put(identity_secret(KEY_FILE))
     world.change("EtcdRestore", "back", {"spec": {"decryption": KEYS}})
     world.restart()
-    if target:
-        world.settle()
-        assert world.named("EtcdCluster", "b")["spec"]["bootstrap"]["decryption"] == KEYS
-    else:
-        world.run_until_requested()
-        assert world.request()["decryption"] == KEYS
+    world.run_until_requested()
+    assert world.request()["decryption"] == KEYS
     assert IDENTITY not in json.dumps([list(world.objects.values()), world.events])
 
 

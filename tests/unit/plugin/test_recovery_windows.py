@@ -4,7 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcd_operator.api.continuous import RecoveryTarget, RecoveryWindow
+from etcd_operator.api.continuous import RecoveryWindow
+from etcd_operator.api.source import Source
 from kubectl_etcd import terminal
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.consequences import of_point_in_time
@@ -20,15 +21,15 @@ WINDOWS = (
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("15m ago", RecoveryTarget(time=NOW - timedelta(minutes=15))),
-        ("1d2h ago", RecoveryTarget(time=NOW - timedelta(hours=26))),
-        ("2026-01-31T15:00:00+01:00", RecoveryTarget(time=NOW)),
-        ("2026-01-31 14:00:00 UTC", RecoveryTarget(time=NOW)),
-        ("1234", RecoveryTarget(revision=1234)),
-        ("latest", RecoveryTarget(latest=True)),
+        ("15m ago", Source(time=NOW - timedelta(minutes=15))),
+        ("1d2h ago", Source(time=NOW - timedelta(hours=26))),
+        ("2026-01-31T15:00:00+01:00", Source(time=NOW)),
+        ("2026-01-31 14:00:00 UTC", Source(time=NOW)),
+        ("1234", Source(revision=1234)),
+        ("latest", Source()),
     ],
 )
-def test_target_is_parsed(text: str, expected: RecoveryTarget) -> None:
+def test_target_is_parsed(text: str, expected: Source) -> None:
     assert parse_target(text, NOW) == expected
 
 
@@ -61,4 +62,4 @@ def test_short_gap_is_visible_in_the_timeline() -> None:
     ("count", "words"), [(0, "end of the recording"), (1, "ends at 2026-01-31 12:57:40"), (2, "has not stored")]
 )
 def test_prompt_for_the_latest_point_says_where_the_recording_ends(count: int, words: str) -> None:
-    assert words in of_point_in_time(RecoveryTarget(latest=True), WINDOWS[:count], NOW, safety_snapshot=True)[1]
+    assert words in of_point_in_time(Source(), WINDOWS[:count], NOW, safety_snapshot=True)[1]

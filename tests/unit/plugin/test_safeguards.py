@@ -52,7 +52,7 @@ def test_resume_reports_whether_it_changed_the_cluster(
 
 def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "get", lambda *_: cluster({"storage": {"medium": "Memory"}}))
-    with pytest.raises(CommandError, match="newCluster"):
+    with pytest.raises(CommandError, match=r"bootstrap\.from"):
         restore_backup(
             KUBECTL, "a", INTERACTIVE, source="b", restore_name=None, safety_snapshot=True, identity_secret=None
         )

@@ -152,7 +152,7 @@ def test_copied_data_does_not_run(world: World, origin: str, only_claims: bool) 
     world.apply(spec(storage=DELETE))
     assert run_for(world, 8) <= {"apply status", "delete StatefulSet"}
     assert not world.etcd.processes
-    assert_degraded(world, "CopiedData", "spec.newCluster")
+    assert_degraded(world, "CopiedData", "spec.bootstrap.from")
     assert condition(world, "Available")["reason"] == "CopiedData"
 
 

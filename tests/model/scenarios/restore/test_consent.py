@@ -229,7 +229,7 @@ def test_restore_does_not_run_on_a_cluster_that_was_applied_with_it(world: World
     world.settle()
     world.delete("EtcdCluster", "a")
     world.settle()
-    source = {"location": {"store": {"s3": {"bucket": "b"}}, "name": "new"}}
+    source = {"store": {"s3": {"bucket": "b"}}, "name": "new"}
     world.apply(spec(members=1, bootstrap={"from": source}))
     world.store.create(restore_manifest("one"))
     reconcile_restores(world)

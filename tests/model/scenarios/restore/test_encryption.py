@@ -51,7 +51,7 @@ def test_restore_stops_no_member_until_it_has_the_key(secret: str | None) -> Non
 
 
 @pytest.mark.sampled(every=2)
-@pytest.mark.parametrize("source", [{"backupRef": {"name": "old"}}, {"location": LOCATION}])
+@pytest.mark.parametrize("source", [{"backupRef": {"name": "old"}}, LOCATION])
 def test_bootstrap_continues_after_the_key_is_corrected(source: dict[str, object]) -> None:
     original = cluster_with_encrypted_backup()
     original.close()

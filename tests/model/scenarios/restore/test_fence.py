@@ -294,7 +294,7 @@ def test_ordinary_restore_disarms_the_fence_in_its_backup(fault: Fault) -> None:
 def test_new_cluster_disarms_the_fence_in_its_backup() -> None:
     world = World()
     world.kubernetes.backups.by_name["copy"] = COPY
-    world.apply(spec(1, bootstrap={"from": {"location": {"store": {"s3": {"bucket": "b"}}, "name": "copy"}}}))
+    world.apply(spec(1, bootstrap={"from": {"store": {"s3": {"bucket": "b"}}, "name": "copy"}}))
     world.settle()
     assert world.acknowledged > COPIED_WRITES
     world.close()

@@ -93,7 +93,7 @@ def test_bootstrap_continues_when_the_spec_is_corrected(
     world: World, differs: dict[str, Any], wrong: dict[str, Any], corrected: dict[str, Any]
 ) -> None:
     store_snapshot(world, **differs)
-    bootstrap = {"from": {"location": LOCATION}}
+    bootstrap = {"from": LOCATION}
     world.apply(spec(bootstrap=bootstrap, **wrong))
     run_until_restore_state(world, "Failed")
     world.apply(spec(bootstrap=bootstrap, **corrected))
@@ -103,7 +103,7 @@ def test_bootstrap_continues_when_the_spec_is_corrected(
 
 def test_new_cluster_with_small_volumes_must_be_recreated(world: World) -> None:
     store_snapshot(world, size_bytes=2 * VOLUME_BYTES)
-    world.apply(spec(bootstrap={"from": {"location": LOCATION}}))
+    world.apply(spec(bootstrap={"from": LOCATION}))
     run_until_restore_state(world, "Failed")
     assert world.restore["reason"] == "InsufficientSpace"
     assert "create it again with the larger size" in world.restore["message"]

@@ -15,7 +15,7 @@ from model.simulator.world import World
 
 
 def from_backup(name: str) -> dict[str, object]:
-    return {"from": {"location": {"store": {"s3": {"bucket": "b"}}, "name": name}}}
+    return {"from": {"store": {"s3": {"bucket": "b"}}, "name": name}}
 
 
 @pytest.mark.parametrize("fault", ["crash after", "fail before"])

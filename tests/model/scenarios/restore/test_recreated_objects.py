@@ -12,7 +12,7 @@ from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.core.kube import names as n
 from etcd_operator.runtime.controller import Key
-from model.scenarios.builders import TLS_OFF, run_until
+from model.scenarios.builders import run_until
 from model.scenarios.builders_restore import cluster_with_backup, spec
 from model.scenarios.restore import test_quorum_recovery as recovery
 from model.simulator.operator import StoreKube
@@ -32,13 +32,12 @@ def world() -> Iterator[World]:
 
 
 def restore_manifest(name: str, backup: str = "old", **fields: Any) -> n.Manifest:
-    source = {"location": {"store": {"s3": {"bucket": "b"}}, "name": backup}}
-    target = {} if "newCluster" in fields else {"clusterRef": {"name": "a"}}
+    source = {"store": {"s3": {"bucket": "b"}}, "name": backup}
     return {
         "apiVersion": "externaletcd.io/v1alpha1",
         "kind": "EtcdRestore",
         "metadata": {"name": name, "namespace": "ns"},
-        "spec": {"from": source, "safetySnapshot": False, **target, **fields},
+        "spec": {"from": source, "safetySnapshot": False, "clusterRef": {"name": "a"}, **fields},
     }
 
 
@@ -179,7 +178,7 @@ def test_another_name_or_backup_is_a_new_request(world: World, name: str, backup
     cluster_id = world.cluster_id
     (exported,) = export(world, "EtcdRestore")
     exported["metadata"]["name"] = name
-    exported["spec"]["from"]["location"]["name"] = backup
+    exported["spec"]["from"]["name"] = backup
     delete_restores(world)
     create(world, exported)
     assert states(world) == ["Completed"]
@@ -195,23 +194,6 @@ def test_export_taken_during_a_restore_does_not_repeat_it(world: World) -> None:
     delete_all_but_volumes(world)
     create(world, *exported)
     assert (world.cluster_id, states(world)) == (cluster_id, ["Completed"])
-
-
-@pytest.mark.parametrize("from_export", [True, False])
-def test_recreated_restore_into_a_new_cluster_keeps_the_volumes(world: World, from_export: bool) -> None:
-    world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
-    world.settle()
-    world.delete("EtcdCluster", "a")
-    world.settle()
-    cluster = {"members": 1, "tls": TLS_OFF, "proxy": {"enabled": False}, "storage": {"medium": "Disk"}}
-    original = restore_manifest("one", newCluster={"name": "a", "spec": cluster})
-    create(world, original)
-    assert states(world) == ["Completed"]
-    cluster_id = world.cluster_id
-    manifests = export(world, "EtcdRestore", "EtcdCluster") if from_export else [original]
-    delete_all_but_volumes(world)
-    create(world, *manifests)
-    assert (world.cluster_id, states(world), world.restore) == (cluster_id, ["Skipped"], {})
 
 
 @pytest.mark.sampled(every=3)

@@ -94,7 +94,7 @@ async def test_digest_is_that_of_the_stored_file(pod: Pod) -> None:
 async def test_copy_of_a_member_file_names_the_opt_in(pod: Pod) -> None:
     message = str(await pod.error_of(database()))
     assert "allowMissingChecksum: true in a new EtcdRestore" in message
-    assert "spec.bootstrap.from.location of the EtcdCluster" in message
+    assert "spec.bootstrap.from of the EtcdCluster" in message
     pod.configure(allowMissingChecksum=True)
     assert (await pod.run(database()))["keys"] == 1
 

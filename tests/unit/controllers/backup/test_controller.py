@@ -270,7 +270,7 @@ def test_retain_stops_a_removal_that_has_begun() -> None:
 
 
 @pytest.mark.parametrize(
-    "source", [{"backupRef": {"name": "nightly"}}, {"location": {"store": S3, "name": "nightly"}}], ids=["ref", "store"]
+    "source", [{"backupRef": {"name": "nightly"}}, {"store": S3, "name": "nightly"}], ids=["ref", "store"]
 )
 def test_stored_data_is_not_deleted_while_a_restore_uses_it(source: Manifest) -> None:
     world = World(deletionPolicy="Delete")

@@ -19,7 +19,7 @@ from etcd_operator.runtime.controller import Key, Result
 from support.fakes.api import Api
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
-from support.restores import NEW_CLUSTER, REQUEST_ID, manifest
+from support.restores import REQUEST_ID, manifest
 
 API_VERSION = "externaletcd.io/v1alpha1"
 BACKUP = "a-20261121-0830"
@@ -350,36 +350,6 @@ def test_refused_rollback_names_safety_snapshot_and_is_not_retried(world: World)
     world.writes.clear()
     world.settle()
     assert world.writes == []
-
-
-def test_new_cluster_is_created_once_from_backup(world: World) -> None:
-    world.put(manifest(newCluster=NEW_CLUSTER))
-    world.settle()
-    result = world.named("EtcdCluster", "b")
-    assert result["spec"]["members"] == 1
-    assert result["spec"]["bootstrap"]["from"]["location"]["name"] == BACKUP
-    reported = {"id": "bootstrap", "phase": "Staging", "message": "m", "since": world.now}
-    world.change("EtcdCluster", "b", {"status": {"restore": reported}})
-    world.settle()
-    del world.objects["EtcdCluster", "ns", "b"]
-    world.restart()
-    world.settle()
-    assert ("EtcdCluster", "ns", "b") not in world.objects
-    assert world.status()["message"].startswith("EtcdCluster b was deleted.")
-
-
-def test_rejected_new_cluster_is_retried(world: World) -> None:
-    world.put(manifest(newCluster=NEW_CLUSTER))
-    world.rejected_kinds["EtcdCluster"] = "spec.members: must be 1, 3, 5 or 7"
-    world.settle()
-    assert (
-        world.status()["conditions"][1]["message"]
-        == "Cannot create EtcdCluster b: spec.members: must be 1, 3, 5 or 7. "
-        "The operator retries until the cause is fixed."
-    )
-    world.rejected_kinds.clear()
-    world.settle()
-    assert ("EtcdCluster", "ns", "b") in world.objects
 
 
 @pytest.mark.parametrize("reason", ["RecordUnreadable", "CopiedData"])

@@ -9,7 +9,6 @@ import pytest
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.restore.plan.consent import check_cluster_active, check_expiry, check_same_data
 from etcd_operator.controllers.restore.plan.rules import plan_restore
@@ -26,17 +25,7 @@ from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_SOURCE, Mani
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Create, MergePatch, Plan
 from support.merge_patch import merged
-from support.restores import (
-    LONG_AGO,
-    NEW_CLUSTER,
-    NEW_CLUSTER_REQUEST_ID,
-    NOW,
-    REQUEST_ID,
-    SOURCE,
-    cluster,
-    restore_observation,
-    safety_snapshot,
-)
+from support.restores import LONG_AGO, NOW, REQUEST_ID, SOURCE, cluster, restore_observation, safety_snapshot
 
 GOOD_SNAPSHOT = safety_snapshot(name="back-before-x", phase="Completed", message="")
 BACKUP_RUNNING = Problem(reason="WaitingForBackup", message="m")
@@ -229,71 +218,6 @@ def test_rollback_waits_for_another_restore() -> None:
     )
 
 
-def test_a_new_cluster_is_created_and_followed() -> None:
-    assert created(restore_observation(None, newCluster=NEW_CLUSTER))["kind"] == "EtcdCluster"
-    new_cluster = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="bootstrap", bootstrapped=False)
-    assert plan_restore(restore_observation(new_cluster, newCluster=NEW_CLUSTER)) == Plan()
-    assert build_status(restore_observation(new_cluster, newCluster=NEW_CLUSTER), None).phase == "Starting"
-
-
-@pytest.mark.parametrize(
-    ("observed", "expected"),
-    [
-        (restore_observation(cluster(), newCluster=NEW_CLUSTER), "ClusterAlreadyExists"),
-        (restore_observation(None, status={"phase": "Staging"}, newCluster=NEW_CLUSTER), "ClusterDeleted"),
-        (restore_observation(None, source=BACKUP_RUNNING, newCluster=NEW_CLUSTER), "WaitingForBackup"),
-        (restore_observation(None, newCluster={"name": "b", "spec": {"version": "3.6.16"}}), "IncompatibleVersion"),
-    ],
-)
-def test_problem_blocks_new_cluster(observed: Observation, expected: str) -> None:
-    assert reason(observed) == expected
-
-
-@pytest.mark.parametrize("version", ["v3.7.3", "latest", "3"])
-def test_invalid_version_is_left_to_api_server_validation(version: str) -> None:
-    assert (
-        created(restore_observation(None, newCluster={"name": "b", "spec": {"version": version}}))["kind"]
-        == "EtcdCluster"
-    )
-
-
-def test_failed_bootstrap_does_not_end_restore() -> None:
-    """The user can still correct the EtcdCluster, which then bootstraps."""
-    new_cluster = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap", bootstrapped=False)
-    observed = restore_observation(new_cluster, status={"phase": "Staging"}, newCluster=NEW_CLUSTER)
-    result = build_status(observed, plan_restore(observed).problem)
-    assert (result.phase, result.conditions[1].status) == ("Staging", "True")
-    assert "EtcdCluster b cannot bootstrap: Cluster progress. Correct the EtcdCluster" in result.conditions[1].message
-    kept = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Failed", of="bootstrap")
-    assert (
-        build_status(
-            restore_observation(kept, newCluster=NEW_CLUSTER),
-            plan_restore(restore_observation(kept, newCluster=NEW_CLUSTER)).problem,
-        ).phase
-        == "Failed"
-    )
-
-
-@pytest.mark.parametrize(("switched", "state"), [("c2", "Failed"), (None, "Pending")])
-def test_later_restore_ends_restore_that_created_cluster(switched: str | None, state: str) -> None:
-    """This happens only at cutover, because the later restore can be withdrawn until then."""
-    new_cluster = cluster(created_by=NEW_CLUSTER_REQUEST_ID, state="Starting", of="later")
-    assert new_cluster.status.restore
-    later = new_cluster.status.restore.model_copy(update={"cluster_id": switched})
-    observed = restore_observation(
-        new_cluster.model_copy(update={"status": new_cluster.status.model_copy(update={"restore": later})}),
-        newCluster=NEW_CLUSTER,
-    )
-    assert build_status(observed, plan_restore(observed).problem).phase == state
-
-
-def test_uninitialized_cluster_with_same_name_gets_deletion_hint() -> None:
-    left = cluster(created_by="another", bootstrapped=False)
-    problem = plan_restore(restore_observation(left, newCluster=NEW_CLUSTER)).problem
-    assert isinstance(problem, Problem)
-    assert "has not bootstrapped. Delete it" in problem.message
-
-
 @pytest.mark.parametrize(
     ("observed", "phase", "expected_text"),
     [
@@ -373,16 +297,6 @@ def test_stalled_safety_snapshot_sets_degraded(state: str, backup_reason: str, s
     result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[1].status) == ("Snapshotting", str(degraded))
     assert ("The cause. To restore without a safety snapshot" in result.conditions[1].message) == degraded
-
-
-@pytest.mark.parametrize(
-    ("created_by", "backup"), [(NEW_CLUSTER_REQUEST_ID, "corrected"), ("another", SOURCE.location.name)]
-)
-def test_status_reports_backup_corrected_in_new_cluster(created_by: str, backup: str) -> None:
-    location = {"store": {"s3": {"bucket": "etcd"}}, "name": "corrected"}
-    target = changed(cluster(created_by=created_by), spec={"bootstrap": {"from": {"location": location}}})
-    observed = restore_observation(target, newCluster=NEW_CLUSTER)
-    assert build_status(observed, plan_restore(observed).problem).backup == backup
 
 
 @pytest.mark.parametrize("rollback", [False, True])
@@ -591,17 +505,9 @@ def test_safety_snapshot_is_encrypted_like_the_other_backups(changes: dict[str, 
 
 
 def test_safety_snapshot_names_a_source_whose_encryption_is_unknown() -> None:
-    spec: dict[str, Any] = {"from": {"location": as_json(SOURCE.location)}}
+    spec: dict[str, Any] = {"from": as_json(SOURCE.location)}
     assert RESTORE_SOURCE not in created(restore_observation(cluster()))["metadata"]["annotations"]
     assert RESTORE_SOURCE in created(restore_observation(cluster(), **spec))["metadata"]["annotations"]
-
-
-def test_new_cluster_is_not_created_late_or_from_a_truncated_spec() -> None:
-    spec = {"clusterRef": None, "newCluster": NEW_CLUSTER}
-    assert created(patched(None, spec=spec))["kind"] == "EtcdCluster"
-    assert reason(patched(None, spec=spec, metadata=OLD)) == "Expired"
-    assert check_expiry(patched(cluster(created_by=NEW_CLUSTER_REQUEST_ID), spec=spec, metadata=OLD)) is None
-    assert reason(patched(None, spec=merged(spec, {"newCluster": {"spec": {TOO_LARGE: True}}}))) == "RequestRejected"
 
 
 def test_consent_is_not_judged_before_the_history_is_known() -> None:
@@ -620,12 +526,11 @@ def test_consent_is_not_judged_before_the_history_is_known() -> None:
         (cluster(), {"status": {"phase": "Skipped"}}),
         (cluster(), {"status": {"forMigration": True}}),
         (cluster(), {"spec": {"rollback": True}}),
-        (cluster(), {"spec": {"clusterRef": None, "newCluster": NEW_CLUSTER}}),
         (cluster(), {"metadata": MARKED_FINISHED}),
         (cluster(), {"metadata": {"deletionTimestamp": LONG_AGO}}),
     ],
 )
-def test_only_a_new_failure_in_place_is_written_to_the_cluster(target: EtcdCluster | None, patch: Manifest) -> None:
+def test_only_a_new_failure_is_written_to_the_cluster(target: EtcdCluster | None, patch: Manifest) -> None:
     failed = {"status": {"phase": "Failed"}}
     assert patched(cluster(), **failed).is_failure_unrecorded
     assert not patched(target, **merged(failed, patch)).is_failure_unrecorded

@@ -196,10 +196,18 @@ def test_backup_in_use_by_restore_is_retained(world: World) -> None:
     assert world.terminating_backups() == ["1121-0900", "1121-0930"]
 
 
-@pytest.mark.parametrize("by", ["backupRef", "location"])
-def test_backup_in_use_by_bootstrap_is_retained(world: World, by: str) -> None:
+@pytest.mark.parametrize(
+    "source",
+    [
+        {"backupRef": {"name": "a-20261121-0900"}},
+        {"scheduleRef": {"name": "a"}, "name": "a-20261121-0900"},
+        {"store": {"s3": {"bucket": "etcd"}}, "name": "a-20261121-0900"},
+        {"scheduleRef": {"name": "a"}},
+    ],
+)
+def test_backup_in_use_by_bootstrap_is_retained(world: World, source: dict[str, object]) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
-    spec = {"bootstrap": {"from": {by: {"name": "a-20261121-0900"}}}}
+    spec = {"bootstrap": {"from": source}}
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster"}
     world.put({**head, "metadata": {"name": "new", "namespace": "ns"}, "spec": spec})
     for number in range(2):

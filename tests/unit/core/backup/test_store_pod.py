@@ -6,17 +6,15 @@ from collections.abc import Mapping
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun
-from etcd_operator.core.continuous.source_search import search_task
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.steps import Create
-from support import restores, schedules
+from support import schedules
 from support.helpers import agent_error
 
 STORE = {"s3": {"bucket": "etcd"}}
@@ -43,14 +41,6 @@ def test_pod_is_replaced_after_its_network_access_changes() -> None:
     pod = Pod({**create.manifest, "metadata": {**create.manifest["metadata"], "uid": "u"}})
     assert check({}, pod).steps() == ()
     assert check(BACKUPS_TO, pod).steps()[-1].action() == f"delete Pod {pod.name}"
-
-
-@pytest.mark.parametrize(("field", "containers"), [("podTemplate", 2), ("pod_template", 1)])
-def test_search_ignores_fields_that_the_api_server_would_prune(field: str, containers: int) -> None:
-    raw = restores.manifest()
-    raw["spec"]["newCluster"] = {"name": "b", "spec": {"helpers": {field: SIDECAR}}}
-    task = search_task(EtcdRestore.model_validate(raw), Store.model_validate(STORE), None)
-    assert len(task.build_pod("agent", {})["spec"]["containers"]) == containers
 
 
 @pytest.mark.parametrize(

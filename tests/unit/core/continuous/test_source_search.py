@@ -14,11 +14,11 @@ from etcd_operator.core.problem import Problem
 from support.backups import SAVE_RESULT
 from support.builders import etcd_cluster
 from support.helpers import agent_error, agent_result
-from support.restores import LOCATION, LONG_AGO, NEW_CLUSTER, NOW, manifest, store_run
+from support.restores import LOCATION, LONG_AGO, NOW, manifest, store_run
 
 FOUND = SAVE_RESULT | {"name": "b", "replayed_from": "", "namespace": "ns", "cluster": "a"}
-LATEST = {"location": {"store": as_json(LOCATION.store), "latest": True}}
-SCHEDULE = {"from": {"scheduleRef": {"name": "a"}}, "recoveryTarget": {"latest": True}}
+LATEST = {"store": as_json(LOCATION.store)}
+SCHEDULE = {"from": {"scheduleRef": {"name": "a"}}}
 CLUSTER = etcd_cluster(
     status={"bootstrap": {"clusterID": "c1", "id": "i"}, "restoreHistory": ["c0/replaced"]},
     access={"backupsTo": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]},
@@ -41,11 +41,10 @@ def refusal(search: StoreRun, **spec: Any) -> str:
         ({"cluster": "other"}, {}, "BackupAmbiguous"),
         ({"namespace": "other"}, {}, "BackupAmbiguous"),
         ({"cluster": "other", "cluster_id": "c0"}, {}, ""),
-        ({"cluster": "other"}, {"from": {"location": as_json(LOCATION)}}, ""),
-        ({"cluster": "other"}, {"newCluster": NEW_CLUSTER}, ""),
+        ({"cluster": "other"}, {"from": as_json(LOCATION)}, ""),
         ({"cluster_id": "c1"}, SCHEDULE, ""),
-        ({"cluster_id": "c0"}, SCHEDULE, "BackupAmbiguous"),
-        ({"cluster_id": "c0"}, SCHEDULE | {"recoveryTarget": {"revision": 7}}, ""),
+        ({"cluster_id": "c0", "replayed_from": "b"}, SCHEDULE, "BackupAmbiguous"),
+        ({"cluster_id": "c0"}, {"from": SCHEDULE["from"] | {"revision": 7}}, ""),
         ({"cluster_id": "c0"}, SCHEDULE | {"from": {"backupRef": {"name": "b"}}}, ""),
     ],
 )
@@ -79,4 +78,3 @@ def test_result_of_another_task_or_of_a_deleted_pod_is_ignored() -> None:
 
 def test_search_has_the_egress_limits_of_the_cluster_that_it_replaces() -> None:
     assert search_task(restore(), LOCATION.store, CLUSTER).access == CLUSTER.spec.access
-    assert search_task(restore(newCluster=NEW_CLUSTER), LOCATION.store, CLUSTER).access != CLUSTER.spec.access

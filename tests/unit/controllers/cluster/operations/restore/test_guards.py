@@ -267,11 +267,10 @@ def test_restored_members_do_not_get_an_older_version() -> None:
 
 def test_first_cutover_records_its_one_shot_requests() -> None:
     new = given.FROM_BACKUP + given.observed(backup=requested_restore(state_with(STOPPED))) + given.NOT_BOOTSTRAPPED
-    state = state_with(STOPPED + new + given.metadata(annotations={n.CREATED_BY_RESTORE: "creator"}) + given.STORED)
+    state = state_with(STOPPED + new + given.STORED)
     (step,) = steps_of(cut_over_to_restored_data(state))
     history = split_history(step.manifest["metadata"]["annotations"][n.RESTORE_HISTORY])
     assert {
-        "creator",
         bootstrap_history_entry(state.applied.spec.bootstrap),
         source_entry("unknown-fresh", 40),
     } <= history

@@ -529,7 +529,7 @@ def test_restore_recorded_on_claims_is_not_repeated() -> None:
 
 
 def test_bootstrap_from_backup_never_starts_empty_cluster() -> None:
-    source = {"from": {"location": {"store": STORE, "name": "old"}}}
+    source = {"from": {"store": STORE, "name": "old"}}
     observed = with_spec(observation(recorded=False), bootstrap=source)
     plan = plan_for(observed)
     assert plan.rule == "sync_workload"
@@ -550,7 +550,7 @@ def test_retry_delay_grows_with_the_age_of_a_restore_except_in_a_migration(for_m
 
 
 def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
-    source = {"from": {"location": {"store": STORE, "name": "old"}}}
+    source = {"from": {"store": STORE, "name": "old"}}
     observed = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
     request = requested_restore(make_state(observed))
     assert request
