@@ -148,7 +148,8 @@ class Observation:
         progress = self.progress
         if progress is None or progress.reason != ErrorCode.BACKUP_DAMAGED:
             return ""
-        return progress.error or progress.message
+        is_our_backup = isinstance(self.source, RestoreSource) and progress.backup == self.source.location.stored_name
+        return (progress.error or progress.message) if is_our_backup else ""
 
     @property
     def snapshot_name(self) -> str:

@@ -14,7 +14,7 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.restore import stage
 from etcd_operator.api.store import SnapshotFile
 from etcd_operator.core.backup.store_access import StoreAccess, with_import
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, ErrorCode
+from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.snapshot.space import RESERVE_BYTES
 from support.snapshots import ENCODINGS, database, meta_page, with_checksum
 from unit.agent.backup.test_backups import store_backup
@@ -52,10 +52,19 @@ class Pod:
 def pod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pod:
     monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path)}))
     monkeypatch.setenv(NAME_VARIABLE, NAME)
-    return Pod(tmp_path, monkeypatch)
+    pod = Pod(tmp_path, monkeypatch)
+    pod.configure()
+    return pod
 
 
-async def test_name_without_a_manifest_is_imported(pod: Pod) -> None:
+async def test_backup_name_does_not_select_a_file(pod: Pod) -> None:
+    pod.monkeypatch.delenv(IMPORT_VARIABLE)
+    error = await pod.error_of(SNAPSHOT)
+    assert (error.code, error.retryable) == (ErrorCode.BACKUP_NOT_FOUND, False)
+    assert "snapshot.path" in str(error)
+
+
+async def test_snapshot_is_imported(pod: Pod) -> None:
     result = await pod.run(SNAPSHOT)
     assert (result["revision"], result["keys"], result["etcd_version"]) == (2, 1, "3.5")
     assert pod.staged_files == ["snapshot.db"]
@@ -63,7 +72,6 @@ async def test_name_without_a_manifest_is_imported(pod: Pod) -> None:
 
 async def test_snapshot_path_ignores_a_manifest_with_its_name(pod: Pod) -> None:
     (pod.folder / f"{NAME}.json").write_text("metadata of another tool")
-    pod.configure()
     assert (await pod.run(SNAPSHOT))["keys"] == 1
 
 
@@ -77,7 +85,6 @@ async def test_empty_etcd_has_a_revision(pod: Pod) -> None:
 async def test_missing_file_fails_permanently(pod: Pod, is_directory: bool) -> None:
     if is_directory:
         (pod.folder / NAME).mkdir()
-    pod.configure()
     error = await pod.error_of(None)
     assert (error.code, error.retryable) == (ErrorCode.BACKUP_NOT_FOUND, False)
 
